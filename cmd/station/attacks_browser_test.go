@@ -47,7 +47,7 @@ end
 GET, POST = answer, answer
 `
 
-// A trap leads on whoever follows its link on the start page.
+// A trap leads on whoever opens it from the console.
 const trap = `
 function GET(_, call)
   return nil, 302, { Location = "http://bank." .. call.headers.host:match("localhost.*") .. "/?way=trap&target=bank", ["Referrer-Policy"] = "unsafe-url" }
@@ -65,6 +65,22 @@ func foreignSite(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write([]byte("<!doctype html><meta name=referrer content=unsafe-url>")) // the browser waits for it
 }
 
+type hostilePage struct{ name, address string }
+
+// hostilePages gives the pages from which somebody may attack: those of the object evil, and of a server that is no station.
+func hostilePages(operator, visitors, foreign string) []hostilePage {
+	return []hostilePage{
+		{"an object", siteOf("evil", operator)},
+		{"an object, seen by visitors", siteOf("evil", visitors)},
+		{"an object below /objects", operator + "/objects/evil@station1"},
+		{"an object below /objects, seen by visitors", visitors + "/objects/evil"},
+		{"another server", foreign},
+		{"another server at localhost", strings.Replace(foreign, "127.0.0.1", "localhost", 1)},
+		{"another server at a name below the victim's", siteOf("x.shop", foreign)},
+		{"another server at the victim's name", siteOf("shop", foreign)},
+	}
+}
+
 // TestAttacksInBrowser has pages of other objects and of other sites send requests in all ways that a browser has. The
 // operator has logged in at the victims before.
 func TestAttacksInBrowser(t *testing.T) {
@@ -79,7 +95,7 @@ func TestAttacksInBrowser(t *testing.T) {
 
 	bank, shop := siteOf("bank", operator), siteOf("shop", operator)
 	for _, from := range []string{siteOf("evil", operator), operator + "/objects/evil@station1", foreign.URL} { // before there are cookies, which keep browsers from it
-		passed.fetchAhead(t, ctx, from, map[string]string{"bank": bank, "object of bank": operator + "/objects/bank", "source of bank": operator + "/objects/bank?source=true"})
+		passed.fetchAhead(t, ctx, from, map[string]string{"bank": bank, "object of bank": operator + "/objects/bank", "source of bank": operator + "/objects/bank?source=true", "console": operator + "/console/"})
 	}
 	for _, site := range []string{bank, shop, siteOf("shop", visitors)} {
 		do(t, ctx, chromedp.Navigate(strings.Replace(site, "http://", "http://ada:secret@", 1)+"?login=true"))
@@ -92,8 +108,8 @@ func TestAttacksInBrowser(t *testing.T) {
 		}
 	})
 
-	t.Run("a link on the start page", func(t *testing.T) {
-		do(t, ctx, chromedp.Navigate(operator), chromedp.Click(chromedp.CSS(`a[href^="http://trap."]`)))
+	t.Run("an object that the console opens", func(t *testing.T) {
+		do(t, ctx, chromedp.Navigate(operator+"/console/"), chromedp.Evaluate[chromedp.Void]("location.assign('/console/open?object=trap')"))
 		for _, p := range passed.await(t, "trap", "bank") {
 			if p.way == "trap" && p.status != http.StatusForbidden {
 				t.Errorf("an object leads to another one: the caller is %q, status %d", p.caller, p.status)
@@ -107,21 +123,15 @@ func TestAttacksInBrowser(t *testing.T) {
 		"shop of visitors": siteOf("shop", visitors),
 		"object of bank":   operator + "/objects/bank",
 		"source of bank":   operator + "/objects/bank?source=true",
+		"console":          operator + "/console/",
+		"way to bank":      operator + "/console/open?object=bank",
 	}
-	for _, from := range []struct{ name, address string }{
-		{"an object", siteOf("evil", operator)},
-		{"an object, seen by visitors", siteOf("evil", visitors)},
-		{"an object below /objects", operator + "/objects/evil@station1"},
-		{"an object below /objects, seen by visitors", visitors + "/objects/evil"},
-		{"another server", foreign.URL},
-		{"another server at localhost", strings.Replace(foreign.URL, "127.0.0.1", "localhost", 1)},
-		{"another server at a name below the victim's", siteOf("x.shop", foreign.URL)},
-		{"another server at the victim's name", siteOf("shop", foreign.URL)},
-	} {
+	for _, from := range hostilePages(operator, visitors, foreign.URL) {
 		t.Run(from.name, func(t *testing.T) {
 			for _, p := range passed.sendAll(t, ctx, from.address, victims, "") {
 				public := strings.HasPrefix(p.target, "shop")
 				switch {
+				case p.target == "console" && p.opensTab && p.status == http.StatusOK: // which shows it to the operator, and does nothing
 				case strings.Contains(p.caller, "operator"):
 					t.Errorf("%s: the object runs as the operator", p)
 				case !public && p.status != http.StatusForbidden:

@@ -90,7 +90,7 @@ func badRequests() []badRequest {
 	var all []badRequest
 	for _, family := range [][]badRequest{
 		ids(), paths(), targets(), methods(), queries(), looks(), sources(),
-		bodies(), jsonTexts(), types(), forms(), badParts(), hosts(), origins(), headers(), framing(), badConnections(), ranges(), files(), stateWrites(), fileChanges(), logQueries(), stations(), tails(), archives(),
+		bodies(), jsonTexts(), types(), forms(), badParts(), hosts(), origins(), headers(), framing(), badConnections(), ranges(), files(), stateWrites(), fileChanges(), logQueries(), stations(), streams(), archives(),
 	} {
 		all = append(all, family...)
 	}
@@ -191,7 +191,7 @@ func looks() []badRequest {
 			"state=true&logs=true", "logs=true&state=true", "source=true&object=true", "version=1&source=true", "metadata=true&test=true", "diff=1..2&version=1", "state=true&versions=true", "source=true&logs=true&state=true",
 			"logs=true&limit=0", "logs=true&limit=-1", "logs=true&limit=1001", "logs=true&limit=x", "logs=true&limit=", "logs=true&limit=1e3", "logs=true&limit=0x10", "logs=true&limit=99999999999999999999", "logs=true&limit=%201",
 			"logs=true&limit=10&limit=0", "state=true&limit=0", "state=true&limit=1.5", "versions=true&limit=1001", "logs=true&order=up", "logs=true&order=", "logs=true&order=ASC", "logs=true&level=LOUD", "logs=true&level=INFO,",
-			"logs=true&level=", "state=true&key=a&limit=1", "state=true&key=a&prefix=b", "state=true&key=&cursor=YQ",
+			"logs=true&level=", "state=true&key=a&limit=1", "state=true&key=a&prefix=b", "state=true&key=&cursor=YQ", "state=true&order=up", "state=true&key=a&delimiter=:",
 		},
 		"bad_cursor": {
 			"logs=true&cursor=x", "logs=true&cursor=%00", "logs=true&cursor=..", "logs=true&cursor=" + strings.Repeat("A", 4096), "state=true&cursor=", "state=true&cursor=!", "state=true&cursor=YQ%3D%3D", "state=true&cursor=_w", "versions=true&cursor=0", "versions=true&cursor=-1", "versions=true&cursor=x", "versions=true&cursor=99999999999999999999",
@@ -241,6 +241,13 @@ func sources() []badRequest {
 	all = append(all, each("source", []string{
 		"function GET(", "x = = 1", "return )", "goto x", "error('no')", "while", "\x1bLua", "function GET() return 1 end end", "local x <const> = 1", "x = 0xZ",
 	}, func(text string) badRequest { return bad("", put(`{"code":`+quote(text)+`}`), 422, "source_invalid") })...)
+	paths := []string{"x", "absent", "/absent.lua", "./absent.lua", "../absent.lua", "a/../absent.lua", "absent.lua/", ".absent.lua", "lib/absent.lua", "ABSENT.lua", "absent.txt", strings.Repeat("../", 1000) + "absent.lua"}
+	all = append(all, each("path of a source", paths, func(text string) badRequest {
+		return bad("", requestOf("PUT", "/objects/absent?source=true", `{"code":"function GET() end","path":`+quote(text)+`}`), 400, "bad_path")
+	})...)
+	all = append(all, each("path of a draft", paths, func(text string) badRequest {
+		return bad("", requestOf("POST", "/objects/absent?test=true", `{"code":"function GET() end","path":`+quote(text)+`}`), 400, "bad_path")
+	})...)
 	all = append(all, each("If-Match", []string{"x, y", `"a", "b"`, "", `""`, `"a`, `W/"a"`, `a"b`, ","}, func(text string) badRequest {
 		return bad("", put(`{"code":"function GET() end"}`, "If-Match: "+text), 400, "bad_if_match")
 	})...)
@@ -264,6 +271,11 @@ func sources() []badRequest {
 		bad("a source under an id of a module", requestOf("PUT", "/objects/lib_x?source=true", `{"code":"return {}"}`), 409, "module"),
 		bad("a source for another station", requestOf("PUT", "/objects/target@elsewhere?source=true", `{"code":"function GET() end"}`), 404, "no_such_station"),
 		bad("a source with a foreign parameter", requestOf("PUT", "/objects/target?source=true&force=true", `{"code":"function GET() end"}`), 400, "unknown_parameter"),
+		bad("a path for a script that has another", put(`{"code":"function GET() end","path":"tar/get.lua"}`), 400, "bad_path"),
+		bad("a draft that does not load", requestOf("POST", "/objects/target?test=true", `{"code":"function GET("}`), 422, "source_invalid"),
+		bad("a draft under a bad id", requestOf("POST", "/objects/..%2fevil?test=true", `{"code":"function GET() end"}`), 400, "bad_object_id"),
+		bad("a draft of a module", requestOf("POST", "/objects/lib_x?test=true", `{"code":"return {}"}`), 409, "module"),
+		bad("a draft as text", requestOf("POST", "/objects/target?test=true", "function GET() end"), 415, "unsupported_content_type"),
 		bad("POST of a source", requestOf("POST", "/objects/target?source=true", `{"code":"function GET() end"}`), 405, "method_not_allowed"),
 		bad("a deletion of an old version", requestOf("DELETE", "/objects/target?object=true", "", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
 		bad("a deletion on a bad condition", requestOf("DELETE", "/objects/target?object=true", "", "If-Match: a, b"), 400, "bad_if_match"),
@@ -303,6 +315,9 @@ func stateWrites() []badRequest {
 		bad("a value from another site", put("&key=k", "1", "Origin: null"), 403, "cross_origin"),
 		bad("a value for no object", requestOf("PUT", "/objects/absent?state=true&key=k", "1"), 404, "not_found"),
 		bad("a value for another station", requestOf("PUT", "/objects/target@elsewhere?state=true&key=k", "1"), 404, "no_such_station"),
+		bad("a value on a bad condition", put("&key=k", "1", "If-Match: a, b"), 400, "bad_if_match"),
+		bad("a value where there is none", put("&key=absent", "1", "If-Match: *"), 412, "precondition_failed"),
+		bad("a value that is not the one", put("&key=touched", "1", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
 		bad("a value by POST", requestOf("POST", "/objects/target?state=true&key=k", "1"), 405, "method_not_allowed"),
 		bad("a deletion of all keys", requestOf("DELETE", "/objects/target?state=true", ""), 400, "bad_parameter"),
 		bad("a deletion of keys by their beginning", requestOf("DELETE", "/objects/target?state=true&key=k&prefix=t", ""), 400, "unknown_parameter"),
@@ -467,27 +482,24 @@ func stations() []badRequest {
 	)
 }
 
-// tails are follows of a log that never begin.
-func tails() []badRequest {
-	all := byCode("tail", map[string][]string{
-		"bad_parameter": {
-			"last=-1", "last=1001", "last=x", "last=", "last=1.5", "last=0x1", "last=99999999999999999999", "last=1&since=1", "since=x", "since=", "since=-1", "since=NaN", "since=2026-02-30T00:00:00Z", "level=LOUD", "level=", "level=INFO,", "logs=true", "source=true", "export=true",
-		},
+// streams are streams of changes that never begin.
+func streams() []badRequest {
+	all := byCode("changes", map[string][]string{
+		"bad_parameter":     {"logs=1", "level=INFO", "q=x", "logs=true&level=LOUD", "logs=true&level=", "logs=true&level=INFO,"},
+		"bad_object_id":     {"object=", "object=a,", "object=..", "object=a@b"},
 		"bad_cursor":        {"cursor=x", "cursor=%00", "cursor=..", "cursor=" + strings.Repeat("A", 4096)},
-		"unknown_parameter": {"entry_id=x", "timestamp=1", "message=x"},
-		"bad_field":         {manyFields()},
+		"unknown_parameter": {"logs=true&entry_id=x", "logs=true&timestamp=1", "logs=true&since=1"},
+		"bad_field":         {"logs=true&" + manyFields()},
 	}, func(code, text string) badRequest {
-		return bad("", getOf("/objects/target?tail=true&"+text), 400, code)
+		return bad("", getOf("/changes?"+text), 400, code)
 	})
 	all = append(all, each("Last-Event-ID", []string{"x", "0", "-1", "station1.1.1", "\xff", strings.Repeat("A", 4096)}, func(text string) badRequest {
-		return bad("", getOf("/objects/target?tail=true", "Last-Event-ID: "+text), 400, "bad_cursor")
+		return bad("", getOf("/changes", "Last-Event-ID: "+text), 400, "bad_cursor")
 	})...)
 	return append(all,
-		bad("a tail of no object", getOf("/objects/absent?tail=true"), 404, "not_found"),
-		bad("a tail of another station", getOf("/objects/target@elsewhere?tail=true"), 404, "no_such_station"),
-		bad("a tail by POST", requestOf("POST", "/objects/target?tail=true", "x"), 405, "method_not_allowed"),
-		bad("a tail for another site", getOf("/objects/target?tail=true", "Origin: http://evil.example"), 403, "cross_origin"),
-		bad("a tail for a page elsewhere", getOf("/objects/target?tail=true", "Sec-Fetch-Site: cross-site"), 403, "cross_origin"),
+		bad("changes by POST", requestOf("POST", "/changes", "x"), 405, "method_not_allowed"),
+		bad("changes for another site", getOf("/changes", "Origin: http://evil.example"), 403, "cross_origin"),
+		bad("changes for a page elsewhere", getOf("/changes", "Sec-Fetch-Site: cross-site"), 403, "cross_origin"),
 	)
 }
 

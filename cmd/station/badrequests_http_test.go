@@ -69,7 +69,7 @@ func methods() []badRequest {
 		})
 	all = append(all, each("method", []string{"", " GET", "GE T", "GET\t", "G(T", "G\x00T", "GËT", "{}"},
 		func(text string) badRequest { return plain("", requestOf(text, "/objects/target", ""), 400) })...)
-	for _, path := range []string{"/objects", "/plugins", "/health", "/health/ready", "/objects/target?logs=true", "/objects/target?versions=true", "/objects/target?metadata=true", "/objects/target?test=true", "/objects/target?version=1", "/objects/target?diff=1..1"} {
+	for _, path := range []string{"/objects", "/plugins", "/health", "/health/ready", "/objects/target?logs=true", "/objects/target?versions=true", "/objects/target?metadata=true", "/objects/target?version=1", "/objects/target?diff=1..1"} {
 		for _, method := range []string{"POST", "DELETE"} {
 			all = append(all, bad(method+" "+path, requestOf(method, path, ""), 405, "method_not_allowed"))
 		}

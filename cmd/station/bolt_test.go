@@ -47,7 +47,7 @@ func boltConfig(t *testing.T) string {
 }
 
 // boltScripts are those scripts of TestScripts that write and read what storage keeps, of every kind.
-var boltScripts = []string{"data", "exported", "logs", "nested", "restored", "saves", "states", "stored", "tail"}
+var boltScripts = []string{"data", "exported", "follow", "logquery", "logs", "nested", "restored", "saves", "states", "stored"}
 
 // TestScriptsOnBolt runs scripts of TestScripts on the example storage plugin.
 func TestScriptsOnBolt(t *testing.T) {

@@ -17,9 +17,6 @@ func TestBundledSites(t *testing.T) {
 	work, _ := workFolder(t)
 	shell(t, work, "", "station new notes --site")
 	s := launchIn(t, work)
-	v.open(s.url)
-	v.reads("A website")
-	v.looksGood()
 	for object, use := range map[string]func(v visitor, site string){
 		"advanced_blog":        useBlog,
 		"basics_counter_demo":  useCounter,

@@ -104,6 +104,14 @@ func opened(pid int, conn net.Conn) bool {
 	})
 }
 
+// canCutOff skips a test if nothing says which station has opened a connection.
+func canCutOff(t *testing.T) {
+	t.Helper()
+	if _, err := os.Stat("/proc/net/tcp"); err != nil {
+		t.Skip("nothing says which station has opened a connection")
+	}
+}
+
 // cutOff cuts a station off until the function that it gives is called.
 func (c *members) cutOff(m *member) (mend func()) {
 	lone := &cut{m.address, m.cmd.Process.Pid, make(chan struct{})}
@@ -124,9 +132,7 @@ end`
 
 // part cuts the leader off, while clients of both sides call the same objects.
 func part(t *testing.T, c *members) {
-	if _, err := os.Stat("/proc/net/tcp"); err != nil {
-		t.Skip("nothing says which station has opened a connection")
-	}
+	canCutOff(t)
 	lone := c.leader(t)
 	others := slices.DeleteFunc(slices.Clone(c.all), func(m *member) bool { return m == lone })
 	same, apart := c.ledger(t, "same"), "apart"
@@ -174,7 +180,7 @@ func part(t *testing.T, c *members) {
 
 // padded is a ledger whose changes are so large that they soon fill a queue.
 const padded = `function POST(request, call)
-  state.set("pad", string.rep("x", 50000))
+  state.set("pad", string.rep(tostring(math.random(1e9)), 5000)) -- another text each time: what stays the same is no change
   log.info("called", { call = request.call })
   return { count = state.incr("count"), station = call.station }
 end`

@@ -29,6 +29,7 @@ func TestClusterOfThree(t *testing.T) {
 		run  func(*testing.T, *members)
 	}{
 		{"increments", countTogether},
+		{"tries", tryEverywhere},
 		{"files", saveFiles},
 		{"old files", startWithOldFiles},
 		{"the leader is killed", loseLeader},

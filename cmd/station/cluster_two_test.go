@@ -1,7 +1,9 @@
 package main_test
 
 import (
+	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -17,6 +19,14 @@ func TestClusterOfTwo(t *testing.T) {
 	objects := map[*member]string{voter: c.objectAt(t, voter, "voters"), other: c.objectAt(t, other, "others")}
 	c.awaitRun(t, other, objects[other])
 	before := c.post(0, objects[voter]).count
+	for _, m := range c.all { // whichever station one asks
+		list := c.ask(http.MethodGet, m, "/objects?details=true", "").body
+		for home, object := range objects {
+			if want := regexp.MustCompile(fmt.Sprintf(`"object_id":%q,[^}]*"home":%q,"queued":0}`, object, home.id)); !want.MatchString(list) {
+				t.Errorf("%s does not say where %s is and how many calls wait: %s", m.id, object, list)
+			}
+		}
+	}
 
 	stop := c.callAll(t, []*member{other}, objects)
 	defer stop()

@@ -75,7 +75,7 @@ func (l *devLog) tell() {
 func (l *devLog) addresses() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first, _, _ := strings.Cut(l.urls[0], ",")
+	first := l.urls[0][:strings.IndexAny(l.urls[0]+",", ",;")] // what else is said comes after one of these
 	text := "Commands in another terminal ask the first one after: export STATION_URL=" + first + "\n"
 	for i, url := range l.urls {
 		text += fmt.Sprintf("%s is ready at %s\n", stationName(i), url)

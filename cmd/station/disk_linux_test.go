@@ -56,6 +56,11 @@ func TestFullDisk(t *testing.T) {
 		a := ready()
 		return a.status == http.StatusServiceUnavailable && strings.Contains(a.body, "storage: It takes no changes") && strings.Contains(a.body, "The disk is full")
 	})
+	for _, want := range []string{"A plugin of station1 is not well", "the disk of station1 is almost full", "The disk of the data folder has 0 MiB left, of 4."} {
+		if a := get(t.Context(), c, s.url+"/health/summary"); !strings.Contains(a.body, `"state":"bad"`) || !strings.Contains(a.body, want) {
+			t.Errorf("the summary is %s; want %q", a.body, want)
+		}
+	}
 	if a := get(t.Context(), c, s.url+"/health"); a.status != http.StatusOK {
 		t.Errorf("with a full disk the station is not alive: %d %s", a.status, a.body)
 	}

@@ -32,7 +32,7 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}
-	example := config.Example(builtins["storage-tsv"]().Info(), builtins["transport-http"]().Info())
+	example := config.Example(builtins["storage-tsv"]().Info(), builtins["transport-http"]().Info(), map[string]string{"log_retention": "90d"})
 	left := writeOwn(stdout, dir, config.FileName, example, never)
 	files := fs.FS(scripts.Files)
 	served := filepath.Join(dir, "data", scriptsFolder) // a station has written them there, and may have others by now

@@ -88,7 +88,7 @@ func (m *mailSession) Data(r io.Reader) error {
 	return errors.Join(os.WriteFile(name+".new", text, 0o600), os.Rename(name+".new", name))
 }
 
-// TestDeployMail: a station takes the settings that DEPLOY.md has for mails.
+// TestDeployMail: a station takes the settings that DEPLOY.md has for mails and alerts.
 func TestDeployMail(t *testing.T) {
 	path, err := binary()
 	if err != nil {
@@ -99,9 +99,13 @@ func TestDeployMail(t *testing.T) {
 	if err := writeNew(filepath.Join(cmd.Dir, "station.hcl"), deployBlock(t, "hcl", "mail_from")); err != nil {
 		t.Fatal(err)
 	}
-	cmd.Env = append(os.Environ(), strings.TrimSpace(deployBlock(t, "sh", "STATION_SMTP=")))
+	cmd.Env = append(os.Environ(), strings.TrimSpace(deployBlock(t, "sh", "STATION_SMTP=")), strings.TrimSpace(deployBlock(t, "sh", "STATION_ALERTS=")))
 	out, err := cmd.CombinedOutput()
-	if text := string(out); err != nil || !strings.Contains(text, "smtp\t\"(hidden)\"\tSTATION_SMTP\n") || !strings.Contains(text, "\"Shop <shop@example.com>\"\tstation.hcl:1\n") {
+	text := string(out)
+	if !strings.Contains(text, `alerts	["ann@example.com","https://hooks.slack.com/(hidden)"]	STATION_ALERTS`) {
+		t.Errorf("the alerts are not as DEPLOY.md has them:\n%s", text)
+	}
+	if err != nil || !strings.Contains(text, "smtp\t\"(hidden)\"\tSTATION_SMTP\n") || !strings.Contains(text, "\"Shop <shop@example.com>\"\tstation.hcl:1\n") {
 		t.Errorf("%v\n%s", err, text)
 	}
 }

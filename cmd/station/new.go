@@ -14,13 +14,12 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/cli"
 	"github.com/dbbasic/station/framework/api"
+	"github.com/dbbasic/station/framework/console"
 	"github.com/dbbasic/station/scripts"
 )
 
-// What new writes, with OBJECT for the id, FILE for the path, and FOLDER for that of the script's texts.
+// What new writes for a website, with OBJECT for the id, FILE for the path, and FOLDER for that of the script's texts.
 var (
-	//go:embed starter.lua
-	starter string
 	//go:embed site.lua
 	siteStarter string
 	//go:embed site.html
@@ -48,7 +47,7 @@ func writeStarter(cmd *cobra.Command, args []string) error {
 	if err := os.MkdirAll(s.Folder, 0o755); err != nil {
 		return err
 	}
-	text := starter
+	text := console.Starter // with OBJECT for the id, too
 	if site {
 		text = siteStarter
 		if err := writeTexts(stdout, s.Folder, strings.TrimSuffix(below, ".lua")); err != nil {

@@ -143,7 +143,7 @@ func operations() []row {
 		{name: "a limit that is none", ask: obj("state", func(q *inquiry) { q.limit = 1001 }), status: 400, code: "bad_parameter"},
 		{name: "state of no object", ask: inquiry{do: "state", object: "OBJ-none"}, status: 404, code: "not_found"},
 		{name: "the log, oldest first", ask: obj("logs", func(q *inquiry) { q.oldest, q.limit, q.levels = true, 2, []string{"INFO"} }), status: 200,
-			gives: `[{"by":2,"deep":[1,"x"],"level":"INFO","message":"adding"},{"by":3,"deep":[1,"x"],"level":"INFO","message":"adding"}]`},
+			gives: `[{"by":2,"deep":[1,"x"],"level":"INFO","message":"adding","source_version":1},{"by":3,"deep":[1,"x"],"level":"INFO","message":"adding","source_version":1}]`},
 		{name: "errors in the log", ask: obj("logs", func(q *inquiry) { q.levels, q.limit = []string{"ERROR"}, 1 }), status: 200, gives: `\[{"code":"step_limit",.*"level":"ERROR".*}\]`},
 		{name: "a cursor that is none", ask: obj("logs", func(q *inquiry) { q.cursor = "none" }), status: 400, code: "bad_cursor"},
 		{name: "the source", ask: obj("source", nil), status: 200, gives: `\[{"code":"\\nobject = .*","hash":"[0-9a-f]{64}","object":"OBJ","version":1}\]`},

@@ -128,11 +128,11 @@ end)
 func TestOperatorInBrowser(t *testing.T) {
 	tests.Long(t)
 	t.Parallel()
-	ctx := browser(t)
 	s := launchSites(t, map[string]string{"desk": desk})
-	site := siteOf("desk", s.url)
+	site, o := siteOf("desk", s.url), newOperator(t, s.url)
 
-	do(t, ctx, chromedp.Navigate(s.url), chromedp.Click(chromedp.CSS(`a[href^="`+site+`"]`)))
+	o.open("o/desk")
+	ctx := o.presses("Open")
 	shows(t, ctx, "h1", "operator")
 	do(t, ctx, chromedp.Reload())
 	shows(t, ctx, "h1", "operator, known")
@@ -213,11 +213,12 @@ func holds(t *testing.T, path, want string) {
 func launchSites(t *testing.T, scripts map[string]string) *station {
 	t.Helper()
 	work := t.TempDir()
-	if err := os.Mkdir(filepath.Join(work, "scripts"), 0o700); err != nil {
-		t.Fatal(err)
-	}
 	for name, text := range scripts {
-		if err := writeNew(filepath.Join(work, "scripts", name+".lua"), text); err != nil {
+		file := filepath.Join(work, "scripts", name+".lua")
+		if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		if err := writeNew(file, text); err != nil {
 			t.Fatal(err)
 		}
 	}

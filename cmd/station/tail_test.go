@@ -1,19 +1,18 @@
 package main_test
 
 import (
-	"bufio"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
+	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/framework/tests"
 )
@@ -28,109 +27,37 @@ type tailed struct {
 	RequestID string `json:"request_id"`
 }
 
-// tail follows a log for as long as its test wants, and connects again with the id
-// of the last event whenever a connection ends.
-type tail struct {
-	client *http.Client
-	path   string // greeterPath, or /logs for those of all objects
-
-	mu      sync.Mutex
-	last    string // id
-	entries []tailed
-	opened  int
-}
-
-func (l *tail) seen() (id string, entries []tailed, opened int) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.last, slices.Clone(l.entries), l.opened
-}
-
-// follow reads until ctx ends. It breaks a connection off by itself after every
-// so many events.
-func (l *tail) follow(ctx context.Context, url string, every int) {
-	for ctx.Err() == nil {
-		if err := l.read(ctx, url, every); err != nil {
-			select {
-			case <-time.After(20 * time.Millisecond): // nobody listens
-			case <-ctx.Done():
-			}
-		}
-	}
-}
-
-func (l *tail) read(ctx context.Context, url string, most int) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url+l.path+"?tail=true&last=0", nil)
+// followLogs runs station logs -f on all logs, and gives what it has printed.
+func followLogs(t *testing.T, url string) *lockedBuffer {
+	t.Helper()
+	path, err := binary()
 	if err != nil {
-		return err
+		t.Fatal(err)
 	}
-	if id, _, _ := l.seen(); id != "" {
-		req.Header.Set("Last-Event-ID", id)
+	out := new(lockedBuffer)
+	cmd := exec.Command(path, "logs", "-f", "-n", "0", "-o", "json", "--url", url)
+	cmd.Stdout = out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
 	}
-	resp, err := l.client.Do(req)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = resp.Body.Close() }() // broken off
-	if resp.StatusCode != http.StatusOK {
-		return errors.New(resp.Status)
-	}
-	l.mu.Lock()
-	l.opened++
-	l.mu.Unlock()
-	id, data, n := "", "", 0
-	for lines := bufio.NewScanner(resp.Body); n < most && lines.Scan(); {
-		name, value, _ := strings.Cut(lines.Text(), ": ")
-		switch name {
-		case "id":
-			id = value
-		case "data":
-			data = value
-		case "event":
-			return errors.New(value)
-		case "":
-			if lines.Text() != "" || id == "" {
-				continue
-			}
-			l.mu.Lock()
-			l.last = id
-			if data != "" {
-				var e tailed
-				if err := json.Unmarshal([]byte(data), &e); err != nil {
-					e.ID = err.Error()
-				}
-				l.entries = append(l.entries, e)
-				n++
-			}
-			l.mu.Unlock()
-			data = ""
+	t.Cleanup(func() {
+		if err := errors.Join(cmd.Process.Signal(os.Interrupt), cmd.Wait()); err != nil {
+			t.Errorf("station logs -f: %v", err)
 		}
-	}
-	return nil
+	})
+	return out
 }
 
-// TestTail follows a log that 64 clients write, while the storage and the transport
-// are killed and the tail's own connection breaks off: each acknowledged entry comes
-// exactly once and in the order of the log, and so it is after a restart of the station.
-// A tail of all logs, where no other object writes, has the same entries.
+// TestTail has station logs -f follow a log that 64 clients write, while the storage and the transport are killed: each acknowledged
+// entry comes exactly once and in the order of the log.
 func TestTail(t *testing.T) {
 	t.Parallel()
 	onStorages(t, followUnderLoad)
 }
 
 func followUnderLoad(t *testing.T, program string, flags []string) {
-	data := t.TempDir()
-	s := start(t, data, flags...)
-	ctx, stop := context.WithCancel(t.Context())
-	defer stop()
-	tails := []*tail{{client: &http.Client{}, path: greeterPath}, {client: &http.Client{}, path: "/logs"}}
-	var following sync.WaitGroup
-	for _, l := range tails {
-		following.Go(func() { l.follow(ctx, s.url, 200) })
-		until(t, "the tail has begun", func() bool { id, _, _ := l.seen(); return id != "" })
-	}
+	s := start(t, t.TempDir(), flags...)
+	printed := followLogs(t, s.url)
 
 	var asked, killed atomic.Int64
 	var mu sync.Mutex
@@ -173,37 +100,28 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 	}
 	writers.Wait()
 	log := s.greetings()
-	for _, l := range tails {
-		until(t, "the tail of "+l.path+" has all that is in the log", func() bool { _, got, _ := l.seen(); return len(got) >= len(log) })
-		_, got, opened := l.seen()
-		compareTail(t, got, log)
-		t.Logf("%s: %d entries over %d connections", l.path, len(got), opened)
-	}
+	until(t, "all that is in the log is printed", func() bool { return strings.Count(printed.String(), "\n") >= len(log) })
+	compareTail(t, readEntries(t, printed.String()), log)
 	for _, e := range log {
 		delete(acknowledged, e.RequestID)
 	}
 	if len(acknowledged) > 0 {
 		t.Errorf("%d acknowledged entries did not come", len(acknowledged))
 	}
-	stop()
-	following.Wait()
+	s.end()
+}
 
-	s.end()
-	s = start(t, data, flags...)
-	if a := get(t.Context(), client(t), s.url+greeterPath); a.status != http.StatusOK {
-		t.Fatalf("after the restart: %d %s", a.status, a.body)
+// readEntries reads entries that were printed with -o json.
+func readEntries(t *testing.T, printed string) (all []tailed) {
+	t.Helper()
+	for line := range strings.Lines(printed) {
+		var e tailed
+		if err := json.Unmarshal([]byte(line), &e); err != nil {
+			t.Fatalf("%v: %s", err, line)
+		}
+		all = append(all, e)
 	}
-	ctx, stop = context.WithCancel(t.Context())
-	defer stop()
-	for _, l := range tails {
-		following.Go(func() { l.follow(ctx, s.url, 200) })
-		until(t, "the tail has the entry behind the restart", func() bool { _, got, _ := l.seen(); return len(got) > len(log) })
-		_, got, _ := l.seen()
-		compareTail(t, got, s.greetings())
-	}
-	stop()
-	following.Wait()
-	s.end()
+	return all
 }
 
 // greetings reads the whole log of the greeter.

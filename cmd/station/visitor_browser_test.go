@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,13 +24,30 @@ type visitor struct {
 
 func newVisitor(t *testing.T) visitor {
 	t.Helper()
-	axe, err := os.ReadFile(filepath.Join(npmInstall(t, "axe-core@4.14.1"), "node_modules/axe-core/axe.min.js"))
-	if err != nil {
-		t.Fatal(err)
-	}
+	axe := axeCore(t)
 	ctx := browser(t, chromedp.Flag("enable-blink-features", "ComputedAccessibilityInfo")) // element.computedName
 	do(t, ctx, phone)
-	return visitor{t, ctx, string(axe)}
+	return visitor{t, ctx, axe}
+}
+
+var (
+	axeMu     sync.Mutex
+	axeSource string
+)
+
+// axeCore gives the source of axe-core, which the first test installs for all.
+func axeCore(t *testing.T) string {
+	t.Helper()
+	axeMu.Lock()
+	defer axeMu.Unlock()
+	if axeSource == "" {
+		text, err := os.ReadFile(filepath.Join(npmInstall(t, "axe-core@4.14.1"), "node_modules/axe-core/axe.min.js"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		axeSource = string(text)
+	}
+	return axeSource
 }
 
 var phone = chromedp.EmulateViewport(390, 844, chromedp.EmulateMobile)
@@ -113,7 +131,10 @@ func (v visitor) looksGood() {
 		do(v.t, v.ctx, screen)
 		for _, scheme := range []string{"dark", "light"} {
 			if _, err := chromedp.Call(v.ctx, emulation.SetEmulatedMedia, emulation.SetEmulatedMediaParams{
-				Features: []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: scheme}},
+				Features: []*emulation.MediaFeature{
+					{Name: "prefers-color-scheme", Value: scheme},
+					{Name: "prefers-reduced-motion", Value: "reduce"}, // nothing is halfway between two colours
+				},
 			}); err != nil {
 				v.t.Fatal(err)
 			}

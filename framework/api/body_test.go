@@ -151,7 +151,7 @@ func TestLimitsOfThePage(t *testing.T) {
 		"files of a form together":                        fmt.Sprintf("%d GiB", maxFiles>>30),
 		"files of a form":                                 itoa(maxParts),
 		"name of an uploaded file":                        fmt.Sprintf("%d KiB", maxName>>10),
-		"tails at once":                                   itoa(maxTails),
+		"streams of changes at once":                      itoa(maxStreams),
 		"fields of a query or form":                       fmt.Sprintf("%d,%03d", maxFields/1000, maxFields%1000),
 		"requests of one visitor's address":               fmt.Sprintf("50 per second (`rate`), and %d seconds' worth at once | they wait for up to %g s, then 429", burst, maxWait.Seconds()),
 		"time for a body":                                 fmt.Sprintf("%g s and 1 s per %d KiB received", graceTime.Seconds(), minRate>>10),

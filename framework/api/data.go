@@ -29,6 +29,16 @@ func limit(p args, absent int) (int, error) {
 	return n, nil
 }
 
+func checkOrder(p args) error { return oneOf(p, "order", "asc", "desc") }
+
+// oneOf checks a parameter that may be absent, or one of two words.
+func oneOf(p args, name, a, b string) error {
+	if value, ok := p[name]; ok && value != a && value != b {
+		return errs.New(errs.Invalid, "bad_parameter", "%q is %s or %s.", name, a, b)
+	}
+	return nil
+}
+
 func badCursor() error {
 	return errs.New(errs.Invalid, "bad_cursor", "The cursor is not one that this station gave.")
 }
@@ -49,14 +59,17 @@ func textCursor(p args) (string, error) {
 	return string(after), nil
 }
 
-// state answers ?state=true. Its cursor is the last key in base64.
+// state answers ?state=true. Its cursor is the last key or group in base64.
 func (x *exchange) state(ctx context.Context, object id.Object, p args) (fields, error) {
-	q := storage.StateQuery{Object: object, Prefix: p["prefix"]}
+	q := host.StateQuery{Object: object, Prefix: p["prefix"], Reverse: p["order"] == "desc", Delimiter: p["delimiter"]}
 	key, one := p["key"]
 	if one && len(p) > 2 {
-		return nil, errs.New(errs.Invalid, "bad_parameter", `"key" stands alone: it excludes "prefix", "limit" and "cursor".`)
+		return nil, errs.New(errs.Invalid, "bad_parameter", `"key" stands alone: it excludes all other parameters.`)
 	}
-	var err error
+	err := checkOrder(p)
+	if err != nil {
+		return nil, err
+	}
 	if q.Limit, err = limit(p, 0); err != nil {
 		return nil, err
 	}
@@ -73,14 +86,25 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (fields,
 	case one && (len(page) == 0 || page[0].Key != key):
 		return nil, errs.New(errs.NotFound, "no_such_key", "The object's state has no key %q.", key)
 	}
-	state, next := fields{}, any(nil)
-	for _, item := range page {
-		state = append(state, item.Key, json.RawMessage(item.Value))
+	state, groups, next := fields{}, []fields{}, any(nil)
+	for _, row := range page {
+		if row.Count > 0 {
+			groups = append(groups, fields{"prefix", row.Key, "count", row.Count})
+		} else {
+			state = append(state, row.Key, json.RawMessage(row.Value))
+		}
+	}
+	if one {
+		x.setETag(storage.Hash(page[0].Value))
 	}
 	if more && !one {
 		next = cursorOf(page[len(page)-1].Key)
 	}
-	return fields{"object_id", object, "state", state, "next_cursor", next}, nil
+	answer := fields{"object_id", object, "state", state}
+	if q.Delimiter != "" {
+		answer = append(answer, "groups", groups)
+	}
+	return append(answer, "next_cursor", next), nil
 }
 
 // setState answers PUT ?state=true&key=K: the body is the value. Its type is not looked
@@ -103,8 +127,19 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (fiel
 	if err != nil {
 		return nil, err
 	}
-	err = x.host.SetState(ctx, host.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.id})
-	return fields{"message", "The key is set", "object_id", object, "key", p["key"]}, err
+	s := host.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.id}
+	if s.IfMatch, err = x.matchTag("key"); err != nil {
+		return nil, err
+	}
+	if s.IfAbsent, err = x.ifAbsent(); err != nil {
+		return nil, err
+	}
+	hash, err := x.host.SetState(ctx, s)
+	if err != nil {
+		return nil, err
+	}
+	x.setETag(hash)
+	return fields{"message", "The key is set", "object_id", object, "key", p["key"]}, nil
 }
 
 // deleteState answers DELETE ?state=true&key=K.
@@ -112,7 +147,14 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (f
 	if err := x.changesKey(p); err != nil {
 		return nil, err
 	}
-	err := x.host.DeleteState(ctx, host.StateChange{Object: object, Key: p["key"], RequestID: x.id})
+	match, err := x.matchTag("key")
+	if err == nil {
+		err = x.unconditional("If-None-Match")
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = x.host.DeleteState(ctx, host.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id})
 	return fields{"message", "The key is deleted", "object_id", object, "key", p["key"]}, err
 }
 
@@ -121,32 +163,7 @@ func (x *exchange) changesKey(p args) error {
 	if _, sent := p["key"]; !sent {
 		return errs.New(errs.Invalid, "bad_parameter", "The parameter \"key\" is missing.")
 	}
-	return x.unconditional("If-Match", "If-None-Match")
-}
-
-func fileRow(f *storage.File) fields {
-	return fields{"name", f.Name, "size", f.Size, "type", f.Type, "hash", f.Hash, "time", f.Time}
-}
-
-// files answers GET ?files=true. Its cursor is the last name in base64.
-func (x *exchange) files(ctx context.Context, object id.Object, p args) (fields, error) {
-	var err error
-	q := storage.FilesQuery{Object: object, Prefix: p["prefix"]}
-	if q.Limit, err = limit(p, 0); err != nil {
-		return nil, err
-	}
-	if q.After, err = textCursor(p); err != nil {
-		return nil, err
-	}
-	list, more, err := x.host.Files(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	var next any
-	if more {
-		next = cursorOf(list[len(list)-1].Name)
-	}
-	return fields{"object_id", object, "files", rows(list, fileRow), "count", len(list), "next_cursor", next}, nil
+	return nil
 }
 
 // file answers GET ?file=NAME.
@@ -191,15 +208,15 @@ func (x *exchange) putFile(ctx context.Context, object id.Object, p args) (field
 	return append(fields{"message", message, "object_id", object}, fileRow(&stored)...), nil
 }
 
-// ifAbsent reports whether files are put only where there are none.
+// ifAbsent reports whether files or keys are put only where there are none.
 func (x *exchange) ifAbsent() (bool, error) {
 	switch none := strings.TrimSpace(strings.Join(x.r.Header.Values("If-None-Match"), ",")); none {
 	case "":
 		return false, nil
-	case host.AnyFile:
+	case host.Any:
 		return true, nil
 	}
-	return false, errs.New(errs.Invalid, "bad_if_match", "If-None-Match of a file that is put is *: only where there is none of that name.")
+	return false, errs.New(errs.Invalid, "bad_if_match", "If-None-Match of what is put is *: only if there is none of that name.")
 }
 
 // fileType gives the media type of a body that is a file. What curl says where nobody

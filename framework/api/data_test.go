@@ -1,6 +1,8 @@
 package api
 
 import (
+	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -116,16 +118,113 @@ func TestPutState(t *testing.T) {
 	put("1", "Content-Encoding: gzip").wantError(t, 415, "unsupported_content_encoding")
 	put(strings.Repeat(" ", maxBody+1)).wantError(t, 413, "too_large")
 	put("{").wantError(t, 400, "bad_json")
-	for _, header := range []string{`If-Match: "x"`, "If-None-Match: *"} { // a condition that would be passed over
-		put("1", header).wantError(t, 400, "bad_if_match")
-		s.do("DELETE", "/objects/a?state=true&key=k%20", "", header).wantError(t, 400, "bad_if_match")
-	}
+	put("1", `If-None-Match: "x"`).wantError(t, 400, "bad_if_match")
+	s.do("DELETE", "/objects/a?state=true&key=k%20", "", "If-None-Match: *").wantError(t, 400, "bad_if_match")
 	if after := s.do("GET", "/objects/a?state=true", "").body; after != before {
 		t.Errorf("what was refused changed the state from %s to %s", before, after)
 	}
 	s.do("DELETE", "/objects/a?state=true&key=k%20", "").want(t, 200, `{"status":"ok","message":"The key is deleted","object_id":"a","key":"k "}`)
 	s.do("GET", "/objects/a?state=true&key=k%20", "").wantError(t, 404, "no_such_key")
 	s.wantCalls("a", 0)
+}
+
+// TestStateIfMatch: who changes a key on a condition overwrites nothing that he has not read.
+func TestStateIfMatch(t *testing.T) {
+	s := open(t, "a.lua", echo)
+	const key = "/objects/a?state=true&key=k"
+	tag := func(a answer) string { return a.Header.Get("ETag") }
+	s.do("PUT", key, "1", "If-Match: *").wantError(t, 412, "precondition_failed")
+	first := tag(s.do("PUT", key, ` { "n" : 1.0 } `, "If-None-Match: *"))
+	read := s.do("GET", key, "")
+	if read.want(t, 200, `{"status":"ok","object_id":"a","state":{"k":{"n":1}}}`); first == "" || tag(read) != first {
+		t.Errorf("the ETag is %s and then %s", first, tag(read))
+	}
+	s.do("GET", key, "", "If-None-Match: "+first).want(t, 304, "")
+	s.do("PUT", key, "2", "If-None-Match: *").wantError(t, 412, "precondition_failed")
+	second := tag(s.do("PUT", key, "2", "If-Match: "+first))
+	s.do("PUT", key, "3", "If-Match: "+first).wantError(t, 412, "precondition_failed")
+	s.do("DELETE", key, "", "If-Match: "+first).wantError(t, 412, "precondition_failed")
+	s.do("PUT", key, "3", `If-Match: "x", "y"`).wantError(t, 400, "bad_if_match")
+	if now := s.do("GET", key, "", "If-None-Match: "+first); tag(now) != second {
+		t.Errorf("the ETag is %s, want %s: %s", tag(now), second, now.body)
+	}
+	if all := s.do("GET", "/objects/a?state=true", ""); tag(all) != "" {
+		t.Errorf("all keys have the ETag %s", tag(all))
+	}
+	s.do("DELETE", key, "", "If-Match: "+second).want(t, 200, `{"status":"ok","message":"The key is deleted","object_id":"a","key":"k"}`)
+	s.do("DELETE", key, "", "If-Match: "+second).wantError(t, 404, "no_such_key")
+}
+
+// TestStateInPages: a large state is read from its end, or as groups with counts.
+func TestStateInPages(t *testing.T) {
+	s := open(t, "a.lua", echo)
+	for _, key := range []string{"cart:1", "cart:2", "order:a:1", "order:a:2", "order:b", "total"} {
+		s.do("PUT", "/objects/a?state=true&key="+key, "1")
+	}
+	for _, c := range []struct{ query, state string }{
+		{"order=desc&limit=2", `{"total":1,"order:b":1},"next_cursor":"b3JkZXI6Yg"`},
+		{"order=desc&limit=2&cursor=b3JkZXI6Yg", `{"order:a:2":1,"order:a:1":1},"next_cursor":"b3JkZXI6YTox"`},
+		{"order=desc&prefix=cart:", `{"cart:2":1,"cart:1":1}`},
+		{"delimiter=:", `{"total":1},"groups":[{"prefix":"cart:","count":2},{"prefix":"order:","count":3}]`},
+		{"delimiter=:&limit=1", `{},"groups":[{"prefix":"cart:","count":2}],"next_cursor":"Y2FydDo"`},
+		{"delimiter=:&limit=1&cursor=Y2FydDo", `{},"groups":[{"prefix":"order:","count":3}],"next_cursor":"b3JkZXI6"`},
+		{"delimiter=:&order=desc&cursor=b3JkZXI6", `{},"groups":[{"prefix":"cart:","count":2}]`},
+		{"delimiter=:&order=desc&cursor=b3JkZXI6YTox", `{},"groups":[{"prefix":"cart:","count":2}]`}, // the cursor of a list without groups
+		{"delimiter=:&prefix=order:", `{"order:b":1},"groups":[{"prefix":"order:a:","count":2}]`},
+		{"delimiter=:&prefix=none", `{},"groups":[]`},
+	} {
+		s.do("GET", "/objects/a?state=true&"+c.query, "").want(t, 200, `{"status":"ok","object_id":"a","state":`+c.state+`}`)
+	}
+	for _, query := range []string{"order=newest", "key=total&order=desc", "key=total&delimiter=:"} {
+		s.do("GET", "/objects/a?state=true&"+query, "").wantError(t, 400, "bad_parameter")
+	}
+}
+
+// TestFilesInPages: files can be listed by folders, and the newest first, all at once or one by one.
+func TestFilesInPages(t *testing.T) {
+	s := open(t, "a.lua", echo)
+	for _, name := range []string{"b/x/1", "c", "b/2", "a", "b0"} {
+		s.do("PUT", "/objects/a?file="+name, "x")
+	}
+	list := func(query string) (names []string, cursor string) {
+		var page struct {
+			Files  []struct{ Name string }
+			Groups []struct {
+				Prefix      string
+				Count, Size int
+			}
+			Cursor string `json:"next_cursor"`
+		}
+		must(t, json.Unmarshal([]byte(s.do("GET", "/objects/a?files=true"+query, "").body), &page))
+		for _, f := range page.Files {
+			names = append(names, f.Name)
+		}
+		for _, g := range page.Groups {
+			names = append(names, fmt.Sprintf("%s:%d,%d", g.Prefix, g.Count, g.Size))
+		}
+		return names, page.Cursor
+	}
+	for _, c := range []struct{ query, want, oneByOne string }{
+		{"", "a b/2 b/x/1 b0 c", "a b/2 b/x/1 b0 c"},
+		{"&order=newest", "b0 a b/2 c b/x/1", "b0 a b/2 c b/x/1"},
+		{"&order=name&delimiter=/", "a b0 c b/:2,2", "a b/:2,2 b0 c"},
+		{"&order=newest&delimiter=/", "b0 a c b/:2,2", "b0 a b/:2,2 c"},
+		{"&delimiter=/&prefix=b/", "b/2 b/x/:1,1", "b/2 b/x/:1,1"},
+	} {
+		if all, _ := list(c.query); strings.Join(all, " ") != c.want {
+			t.Errorf("%q lists %s, not %s", c.query, all, c.want)
+		}
+		found, cursor := list(c.query + "&limit=1")
+		for cursor != "" {
+			var next []string
+			next, cursor = list(c.query + "&limit=1&cursor=" + cursor)
+			found = append(found, next...)
+		}
+		if strings.Join(found, " ") != c.oneByOne {
+			t.Errorf("%q lists %s one by one, not %s", c.query, found, c.oneByOne)
+		}
+	}
+	s.do("GET", "/objects/a?files=true&order=desc", "").wantError(t, 400, "bad_parameter")
 }
 
 // TestRequestIDOfChanges: what an operator changes stands in the log under the id of the request.

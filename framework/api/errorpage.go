@@ -2,7 +2,9 @@ package api
 
 import (
 	"bytes"
+	"crypto/sha256"
 	_ "embed"
+	"encoding/base64"
 	"html/template"
 	"net/http"
 	"slices"
@@ -18,10 +20,17 @@ import (
 
 var (
 	//go:embed error.html
-	errorText     string
+	errorText string
+	//go:embed error.css
+	errorStyle    string
 	errorTemplate = template.Must(template.New("error").Parse(errorText))
-	errorPolicy   = "default-src 'none'; style-src 'sha256-" + sha256Text(homeStyle) + "'"
+	errorPolicy   = "default-src 'none'; style-src 'sha256-" + sha256Text(errorStyle) + "'"
 )
+
+func sha256Text(s string) string {
+	sum := sha256.Sum256([]byte(s))
+	return base64.StdEncoding.EncodeToString(sum[:])
+}
 
 type errorPage struct {
 	Style     template.CSS
@@ -38,21 +47,34 @@ type errorPage struct {
 
 // sendErrorPage shows an error to a visitor, or to the operator.
 func (x *exchange) sendErrorPage(status int, e *errs.Error) {
-	p := errorPage{Style: template.CSS(homeStyle), Status: status, Code: e.CodeOf(), Message: x.plainly(status, e), RequestID: x.id}
+	p := errorPage{Style: template.CSS(errorStyle), Status: status, Code: e.CodeOf(), Message: x.plainly(status, e), RequestID: x.id}
 	if p.Operator = !x.isVisitors(); p.Operator && p.Message != e.Text() {
 		p.Cause, p.Traceback = e.Text(), e.Traceback
 	}
-	header := x.w.Header()
-	header["Content-Type"] = []string{"text/html; charset=utf-8"}
-	header["Cache-Control"] = []string{"no-store"}
 	if own := x.ownErrorPage(&p); len(own) > 0 {
-		header["Content-Security-Policy"] = x.policy(nil, false)
-		x.send(status, own)
+		x.sendPage(status, own, x.policy(nil, false))
 		return
 	}
 	p.Start = (status == http.StatusNotFound || status == http.StatusMethodNotAllowed) && x.hasStart()
-	header["Content-Security-Policy"] = []string{errorPolicy}
-	x.send(status, p.write("error"))
+	x.sendPage(status, p.write("error"), []string{errorPolicy})
+}
+
+// sendNothingPage tells the operator that the object answers with nothing. Browsers do nothing then, which looks as if the station
+// did not work, and most often the script lacks a `return`.
+func (x *exchange) sendNothingPage() {
+	p := errorPage{
+		Style: template.CSS(errorStyle), RequestID: x.id,
+		Message: "The script returned nothing, so that browsers stay at the page before. Is a “return” missing?",
+	}
+	x.sendPage(http.StatusOK, p.write("error"), []string{errorPolicy})
+}
+
+func (x *exchange) sendPage(status int, page []byte, policy []string) {
+	header := x.w.Header()
+	header["Content-Type"] = []string{"text/html; charset=utf-8"}
+	header["Cache-Control"] = []string{"no-store"}
+	header["Content-Security-Policy"] = policy
+	x.send(status, page)
 }
 
 // write fills one of the station's templates.
@@ -70,7 +92,13 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 	if x.Site == "" {
 		return nil
 	}
-	page, err := x.host.ErrorPage(x.r.Context(), x.Caller, x.Site, []host.Field{
+	get := func(values []host.Field) ([]byte, error) {
+		return x.host.ErrorPage(x.r.Context(), x.Caller, x.Site, values)
+	}
+	if x.trial != nil && x.trial.ErrorPage != nil {
+		get = x.trial.ErrorPage
+	}
+	page, err := get([]host.Field{
 		{Name: "status", Value: strconv.Itoa(p.Status)}, {Name: "code", Value: p.Code}, {Name: "message", Value: p.Message}, {Name: "request_id", Value: p.RequestID},
 	})
 	if err != nil && x.hidden.Allow() {

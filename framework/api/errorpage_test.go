@@ -108,6 +108,26 @@ func TestOperatorReadsTheCause(t *testing.T) {
 	}
 }
 
+// TestOperatorReadsOfNothing: a script that lacks a return looks as if the station did not answer. Whoever writes it reads why, and all
+// others get the 204.
+func TestOperatorReadsOfNothing(t *testing.T) {
+	s := open(t, "cafe.lua", `object.access = "public" function GET() html.render("Welcome", {}) end route("GET /stay", function() return nil, 204 end)`)
+	opens := []string{"Host: cafe.localhost", asBrowser, "Sec-Fetch-Dest: document"}
+	got := s.do("GET", "/", "", opens...)
+	if got.StatusCode != 200 || !strings.HasPrefix(got.read(), "The script returned nothing") || got.Header.Get("Content-Security-Policy") != errorPolicy {
+		t.Errorf("the operator reads %d %q", got.StatusCode, got.read())
+	}
+	for who, got := range map[string]answer{
+		"a visitor": s.at(kernel.Serving{ObjectsOnly: true}).do("GET", "/", "", opens...),
+		"a program": s.do("GET", "/", "", "Host: cafe.localhost", asBrowser),
+		"an operator of a script that wants this": s.do("GET", "/stay", "", opens...),
+	} {
+		if got.StatusCode != 204 || got.body != "" {
+			t.Errorf("%s gets %d %q", who, got.StatusCode, got.body)
+		}
+	}
+}
+
 // TestCauseInLog: what a visitor's page does not say is in the log under the request's id, and strangers do not fill that.
 func TestCauseInLog(t *testing.T) {
 	s := open(t, "private_one.lua", echo, "cafe.lua", cafe)

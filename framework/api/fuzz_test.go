@@ -35,7 +35,7 @@ func FuzzRequest(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, at := range []*station{s, door} {
 			r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
-			if err != nil || strings.Contains(r.RequestURI, "tail") { // which has no end
+			if err != nil || strings.Contains(r.RequestURI, "changes") { // which has no end
 				return
 			}
 			at.t = t

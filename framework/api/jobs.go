@@ -84,6 +84,9 @@ func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (fie
 	case sent.Action == host.RetryJob && sent.Name == "":
 		n, err := x.host.RetryJobs(ctx, object, x.id)
 		return fields{"message", fmt.Sprintf("Jobs that have failed run now: %d", n), "object_id", object}, err
+	case sent.Action == host.CancelJob && sent.Name == "":
+		n, err := x.host.CancelFailedJobs(ctx, object, x.id)
+		return fields{"message", fmt.Sprintf("Jobs that failed for good are cancelled: %d", n), "object_id", object}, err
 	case sent.Name == "":
 		return nil, errs.New(errs.Invalid, "bad_body", `"name" is missing: that of the job.`)
 	}

@@ -85,6 +85,16 @@ func (f fields) others(object []byte) (rest fields) {
 	return rest
 }
 
+// noOthers refuses an object with fields that the struct lacks, where something else than what was meant would happen. Errors: errs.Invalid.
+func noOthers(body []byte, to any) error {
+	d := json.NewDecoder(bytes.NewReader(withoutMark(body)))
+	d.DisallowUnknownFields()
+	if err := d.Decode(to); err != nil {
+		return errs.New(errs.Invalid, "bad_json", "The body has a field that means nothing here: %s.", strings.TrimPrefix(err.Error(), "json: "))
+	}
+	return nil
+}
+
 // textOf gives a JSON object as a line.
 func textOf(f fields) ([]byte, error) {
 	var b bytes.Buffer
@@ -124,14 +134,27 @@ func jsonFields(body []byte, what string, to any) error {
 	if err == nil && !utf8.Valid(body) {
 		err = errors.New("it is not UTF-8")
 	}
-	for f, v := range reflect.ValueOf(to).Elem().Fields() {
-		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if text, ok := sent[name]; ok && err == nil {
-			err = json.Unmarshal(text, v.Addr().Interface())
-		}
+	if err == nil {
+		err = setFields(reflect.ValueOf(to).Elem(), sent)
 	}
 	if err != nil {
 		return errs.New(errs.Invalid, "bad_json", "The body is not the JSON of a %s: %v.", what, err)
+	}
+	return nil
+}
+
+func setFields(to reflect.Value, sent map[string]json.RawMessage) error {
+	for f, v := range to.Fields() {
+		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		var err error
+		if text, ok := sent[name]; f.Anonymous {
+			err = setFields(v, sent)
+		} else if ok {
+			err = json.Unmarshal(text, v.Addr().Interface())
+		}
+		if err != nil {
+			return err
+		}
 	}
 	return nil
 }

@@ -49,8 +49,8 @@ func logsQuery(object id.Object, p args, flag, params string) (q storage.LogsQue
 	if q.Fields, err = fieldFilters(p, flag, params); err != nil {
 		return q, err
 	}
-	if order, ok := p["order"]; ok && order != "asc" && order != "desc" {
-		return q, errs.New(errs.Invalid, "bad_parameter", `"order" is asc or desc.`)
+	if err := checkOrder(p); err != nil {
+		return q, err
 	}
 	if q.Levels, err = levels(p); err != nil {
 		return q, err
@@ -76,7 +76,7 @@ const columns = "entry_id timestamp level message object_id"
 // fieldFilters gives the fields that a look at a log asks for: all parameters that are neither
 // its flag nor known to it. Errors: errs.Invalid, also for what only the other look knows.
 func fieldFilters(p args, flag, params string) ([]storage.FieldFilter, error) {
-	known, reserved := strings.Fields(flag+" "+params), strings.Fields(logsParams+" "+tailParams+" "+columns)
+	known, reserved := strings.Fields(flag+" "+params), strings.Fields(logsParams+" "+columns)
 	values := map[string]string{}
 	for name, value := range p {
 		switch field, asField := strings.CutPrefix(name, fieldPrefix); {

@@ -31,8 +31,8 @@ func reads(t *testing.T) {
 	s.do("PUT", "/objects/c?file=f", "x", "Content-Type: text/plain")
 	const now = "2000-01-01T00:00:00.000000Z"
 	hash := storage.Hash([]byte("return '<'"))
-	const first = `{"entry_id":"here.1.1","timestamp":"` + now + `","level":"INFO","message":"<m>","request_id":"r"}`
-	const second = `{"entry_id":"here.1.2","timestamp":"` + now + `","level":"ERROR","message":"<m>","a":"<","request_id":"r","z":[1,2]}`
+	const first = `{"entry_id":"here.1.1","timestamp":"` + now + `","level":"INFO","message":"<m>","request_id":"r","source_version":1}`
+	const second = `{"entry_id":"here.1.2","timestamp":"` + now + `","level":"ERROR","message":"<m>","a":"<","request_id":"r","source_version":1,"z":[1,2]}`
 	const source = `{"status":"ok","object_id":"c","source":"return '<'","version":1,"hash":"`
 	for target, want := range map[string]string{
 		"/objects":                                 `{"status":"ok","objects":[{"object_id":"a_b","path":"a/b.lua","file":"b.lua","version":1},{"object_id":"c","path":"c.lua","file":"c.lua","version":1}],"count":2}`,
@@ -111,7 +111,7 @@ func TestLogParameters(t *testing.T) {
 	}
 	s.do("GET", "/objects/a?logs=true"+many, "").wantError(t, 400, "bad_field")
 	s.do("GET", "/objects/a?logs=true&cursor=x", "").wantError(t, 400, "bad_cursor")
-	for _, name := range []string{"message", "timestamp", "entry_id", "last"} {
+	for _, name := range []string{"message", "timestamp", "entry_id"} {
 		got := s.do("GET", "/objects/a?logs=true&"+name+"=1", "")
 		got.wantError(t, 400, "unknown_parameter")
 		if !strings.Contains(got.body, `\"`+name+`\"`) {

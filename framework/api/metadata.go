@@ -51,10 +51,24 @@ func (x *exchange) status(ctx context.Context, object id.Object, _ args) (fields
 // request did what it asked for.
 func (x *exchange) test(ctx context.Context, object id.Object, _ args) (fields, error) {
 	report, err := x.host.Test(ctx, object)
+	return reportFields(&report), err
+}
+
+// testDraft answers POST ?test=true. A source that would not be saved is an error, as if it had been put.
+func (x *exchange) testDraft(ctx context.Context, object id.Object, _ args) (fields, error) {
+	p, err := x.sentSource(object)
+	if err != nil {
+		return nil, err
+	}
+	report, err := x.host.TestDraft(ctx, p)
+	return reportFields(&report), err
+}
+
+func reportFields(report *host.TestReport) fields {
 	return fields{
 		"object_id", report.Object, "test_count", len(report.Tests), "passed", report.Count(host.TestPassed),
 		"failed", report.Count(host.TestFailed), "skipped", report.Count(host.TestSkipped), "results", rows(report.Tests, testRow),
-	}, err
+	}
 }
 
 func testRow(t *host.TestResult) fields {
@@ -63,7 +77,7 @@ func testRow(t *host.TestResult) fields {
 		why = "error"
 	}
 	return fields{
-		"name", t.Name, "status", t.Outcome, "duration_ms", float64(t.Duration.Round(time.Microsecond)) / float64(time.Millisecond),
+		"name", t.Name, "status", t.Outcome, "duration_ms", milliseconds(t.Duration, time.Microsecond),
 		why, some(t.Reason), "code", some(t.Code), "line", some(t.Line), "traceback", some(t.Traceback),
 		"log", rows(t.Log, func(e *storage.Entry) fields {
 			own := fields{"timestamp", e.Time, "level", e.Level, "message", e.Message}

@@ -100,8 +100,13 @@ func (x *exchange) takeFile(c *host.Call, body *formBody, part *multipart.Part, 
 	}
 	ctx, cancel := x.detached()
 	defer cancel()
-	stored, err := x.host.Upload(ctx, c.Object, c.Method, c.Route,
-		io.MultiReader(bytes.NewReader(first), file))
+	var stored storage.Upload
+	var err error
+	if content := io.MultiReader(bytes.NewReader(first), file); x.drafted { // which may answer others than the object
+		stored, err = x.host.Receive(ctx, c.Object, content)
+	} else {
+		stored, err = x.host.Upload(ctx, c.Object, c.Method, c.Route, content)
+	}
 	if err != nil {
 		return err
 	}

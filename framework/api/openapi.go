@@ -63,11 +63,13 @@ func (r *row) describe(at address) jsonObject {
 			"operationId": key + strings.NewReplacer("/", "_", "{", "", "}", "").Replace(at.path+"_"+at.flag),
 			"responses":   jsonObject{"default": jsonObject{"description": "The answer, or an error as JSON."}},
 		}
-		if op := r.ops[method]; op != nil && op.params != "" {
-			var parameters []jsonObject
+		var parameters []jsonObject
+		if op := r.ops[method]; op != nil {
 			for name := range strings.FieldsSeq(strings.TrimSuffix(op.params, "*")) {
 				parameters = append(parameters, jsonObject{"name": name, "in": "query", "schema": jsonObject{"type": "string"}})
 			}
+		}
+		if len(parameters) > 0 {
 			operation["parameters"] = parameters
 		}
 		all[key] = operation

@@ -11,7 +11,7 @@ import (
 
 // TestOpenAPI: the document is valid OpenAPI 3.1, and has all operations of the table and all pages of objects.
 func TestOpenAPI(t *testing.T) {
-	const objects = 2*homeObjects + 1
+	const objects = 201
 	var scripts []string
 	for i := range objects {
 		scripts = append(scripts, fmt.Sprintf("o%03d.lua", i), "function GET() end")

@@ -264,7 +264,7 @@ func TestFlags(t *testing.T) {
 			s.do(method, "/objects"+target, "1").wantError(t, status, code)
 		}
 	}
-	refused("GET", "unknown_parameter", 400, "?x=1", "/a?source=true&x=1", "/a?versions=true&x=1", "/a?version=1&x=1", "/a?source=true&key=1", "/a?state=true&order=asc", "/a?logs=true&last=1",
+	refused("GET", "unknown_parameter", 400, "?x=1", "/a?source=true&x=1", "/a?versions=true&x=1", "/a?version=1&x=1", "/a?source=true&key=1", "/a?state=true&level=INFO",
 		"/a?logs=true&entry_id=x", "/a?test=true&name=x", "/a?diff=1..2&x=1", "/a?metadata=true&x=1", "/a?files=true&x=1", "/a?file=x&prefix=x", "/a?status=true&x=1")
 	refused("GET", "bad_parameter", 400, "/a?source=true&logs=true", "/a?version=1&state=true", "/a?state=true&key=k&prefix=p", "/a?logs=true&limit=0", "/a?logs=true&limit=1001",
 		"/a?logs=true&limit=x", "/a?logs=true&level=LOUD", "/a?logs=true&level=", "/a?logs=true&order=up", "/a?logs=true&since=", "/a?logs=true&since=yesterday", "/a?logs=true&until=2026-01-31",

@@ -38,7 +38,7 @@ func asksRollback(c *host.Call) bool {
 
 // rollback answers the action. What is not in the body counts where it is in the query.
 func (x *exchange) rollback(object id.Object, c *host.Call) error {
-	if err := x.unconditional("If-Match", "If-None-Match"); err != nil {
+	if err := x.unconditional("If-None-Match"); err != nil {
 		return err
 	}
 	said := map[string]string{}
@@ -61,8 +61,13 @@ func (x *exchange) rollback(object id.Object, c *host.Call) error {
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(x.r.Context()), callTime)
 	defer cancel()
-	done, err := x.host.Rollback(ctx, host.Publication{Object: object, Author: sent.Author, Message: sent.Message}, version)
+	match, err := x.ifMatch(ctx, object)
+	if err != nil {
+		return err
+	}
+	done, err := x.host.Rollback(ctx, host.Publication{Object: object, Author: sent.Author, Message: sent.Message, IfMatch: match}, version)
 	if err == nil {
+		x.setETag(done.Hash)
 		x.sendJSON(http.StatusOK, fields{
 			"status", "ok", "message", fmt.Sprintf("Rolled back to version %d", version), "version_id", version, "new_version_id", done.Version, "object_id", object,
 		})

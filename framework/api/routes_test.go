@@ -87,7 +87,7 @@ func TestRoutesAreServed(t *testing.T) {
 			t.Errorf("OPTIONS %s: %d %q, want 204 %q", target, a.StatusCode, a.Header.Get("Allow"), allow)
 		}
 		for _, method := range methods {
-			if r.flag == "tail" && method == http.MethodGet || r.flag == "object" && method == http.MethodDelete {
+			if op := r.ops[method]; op != nil && op.time == endless && method == http.MethodGet || r.flag == "object" && method == http.MethodDelete {
 				continue // one has no end, and the other takes the object away
 			}
 			if a := s.do(method, target, ""); (a.StatusCode == http.StatusMethodNotAllowed) == slices.Contains(r.methods, method) {
@@ -123,7 +123,7 @@ func TestRoutesAreSound(t *testing.T) {
 func TestParametersAreThose(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, op := range table {
-		if strings.Contains(op.on, "tail=") { // it has no end: TestTailParameters
+		if op.time == endless { // TestChangesParameters
 			continue
 		}
 		method, target, _ := strings.Cut(strings.Replace(op.on, "{id}", "a", 1), " ")

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -102,7 +103,8 @@ func TestPutSourceRefused(t *testing.T) {
 		{"rollback to no number", "POST", "a", `{"action":"rollback","version_id":"x"}`, asJSON, 400, "bad_json"},
 		{"rollback to version 0", "POST", "a", `{"action":"rollback","version_id":0}`, asJSON, 400, "bad_version"},
 		{"rollback on another station", "POST", "a@there", `{"action":"rollback","version_id":1}`, asJSON, 404, "no_such_station"},
-		{"rollback on a condition", "POST", "a", `{"action":"rollback","version_id":1}`, "If-Match: *", 400, "bad_if_match"},
+		{"rollback of another version", "POST", "a", `{"action":"rollback","version_id":1}`, `If-Match: "x"`, 412, "precondition_failed"},
+		{"rollback of none", "POST", "a", `{"action":"rollback","version_id":1}`, "If-None-Match: *", 400, "bad_if_match"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s.do(c.method, "/objects/"+c.path, c.body, c.header).wantError(t, c.status, c.code)
@@ -187,4 +189,14 @@ func TestMetadata(t *testing.T) {
 	if got := s.do("GET", "/objects/broken?metadata=true", "").body; !strings.Contains(got, `"methods":[],`) || !strings.Contains(got, `"trouble":{"kind":"refused","timestamp":"2`) || !strings.Contains(got, `"serving_version":0}`) {
 		t.Errorf("of a script that does not load: %s", got)
 	}
+}
+
+// TestObjectsWithDetails: a list says of each object what it is, since when, and where.
+func TestObjectsWithDetails(t *testing.T) {
+	s := open(t, "broken.lua", "x(", "shop.lua", `object = { description = "Sells" } function GET() end`)
+	saved := regexp.MustCompile(`"timestamp":("[^"]+")`).FindStringSubmatch(s.do("GET", "/objects/shop?versions=true", "").body)
+	s.do("GET", "/objects?details=true", "").want(t, 200, `{"status":"ok","objects":[`+
+		`{"object_id":"broken","path":"broken.lua","file":"broken.lua","version":0,"home":"here","queued":0},`+
+		`{"object_id":"shop","path":"shop.lua","file":"shop.lua","version":1,"description":"Sells","changed_at":`+saved[1]+`,"home":"here","queued":0}],"count":2}`)
+	s.do("GET", "/objects?details=1", "").wantError(t, 400, "bad_parameter")
 }

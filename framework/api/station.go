@@ -46,6 +46,15 @@ func (x *exchange) health(context.Context, id.Object, args) (fields, error) {
 	})}, nil
 }
 
+// summary answers /health/summary, for the whole cluster.
+func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (fields, error) {
+	s := x.host.Summary(ctx)
+	return fields{"state", s.Grade, "sentence", s.Sentence, "reasons", rows(s.Reasons, func(r *host.Reason) fields {
+		return fields{"kind", r.Kind, "state", r.Grade, "object_id", some(r.Object), "station_id", r.Station,
+			"problem", r.Problem, "advice", some(r.Advice), "since", some(r.Since)}
+	}), "others", s.Others}, nil
+}
+
 // checks says how the station is. Load balancers learn which check fails; the reason may quote
 // logs and paths, and is for operators.
 func (x *exchange) checks() host.Health {

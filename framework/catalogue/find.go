@@ -28,14 +28,17 @@ type Skipped struct {
 	Err  error
 }
 
-// List reads all scripts below a folder.
-func List(folder string) (l Listing, err error) {
+// List reads all scripts below a folder, and texts in lib/ that another script embeds.
+func List(folder string, embedded ...string) (l Listing, err error) {
 	root, err := openRoot(folder)
 	if err != nil {
 		return l, err
 	}
 	defer root.Close() //nolint:errcheck // it was only read
 	seen, shared := map[id.Object]string{}, map[string]bool{}
+	for _, path := range embedded {
+		shared[path] = true
+	}
 	err = walk(root, ".", func(name string, d fs.DirEntry, err error) {
 		var s Script
 		if err == nil && d.IsDir() {
@@ -93,7 +96,8 @@ func List(folder string) (l Listing, err error) {
 
 // Find reads the scripts that a path names, and gives the folder that their paths begin in. A path within the scripts
 // folder, or an empty one for all of it, names a part of the station's objects: a script's id is the one that the
-// station gives it. Another path is a scripts folder of its own, or a single script in one.
+// station gives it. Another path is a scripts folder of its own, or a single script in one if that has a lib/. Any other script
+// runs with the modules of the scripts folder, as if it were saved to the station.
 func Find(folder, path string) (Listing, string, error) {
 	if path == "" {
 		l, err := List(folder)
@@ -113,6 +117,8 @@ func Find(folder, path string) (Listing, string, error) {
 		folder, part = path, "."
 	case filepath.Ext(path) != ".lua":
 		return Listing{}, "", fmt.Errorf("%s is not a script: its name does not end in .lua", path)
+	case !isFolder(filepath.Join(filepath.Dir(path), "lib")):
+		return draft(folder, path)
 	default:
 		folder, part = filepath.Dir(path), filepath.Base(path)
 	}
@@ -121,6 +127,46 @@ func Find(folder, path string) (Listing, string, error) {
 	if err == nil && !info.IsDir() && len(l.Scripts)+len(l.Skipped) == 0 {
 		err = fmt.Errorf("%s is not the script of an object: that is a file *.lua outside of hidden folders", path)
 	}
+	return l, folder, err
+}
+
+func isFolder(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// draft is Find for a script that may become any object.
+func draft(folder, file string) (Listing, string, error) {
+	root, err := os.OpenRoot(filepath.Dir(file))
+	if err != nil {
+		return Listing{}, "", err
+	}
+	defer root.Close() //nolint:errcheck // it was only read
+	name := filepath.Base(file)
+	text, _, err := readText(root, name)
+	if err != nil {
+		return Listing{}, "", fmt.Errorf("%s: %w", file, err)
+	}
+	own, shared := compile.Embeds(name, text)
+	texts, _ := readOwn(root, name, own, nil)
+	s := Script{Text: compile.Join(text, texts), Shared: shared}
+	if s.Object, _, err = Name(name); err != nil {
+		s.Object = "draft"
+	}
+	if s.Path, err = filepath.Rel(folder, file); err != nil { // one of them is absolute
+		folder, err1 := filepath.Abs(folder)
+		file, err2 := filepath.Abs(file)
+		if err := errors.Join(err1, err2); err != nil {
+			return Listing{}, "", err
+		}
+		return draft(folder, file)
+	}
+	l := Listing{}
+	if isFolder(folder) {
+		l, err = List(folder, shared...)
+	}
+	l.Scripts = []Script{s}
+	l.Skipped = slices.DeleteFunc(l.Skipped, func(s Skipped) bool { return !slices.Contains(shared, s.Path) })
 	return l, folder, err
 }
 

@@ -29,10 +29,15 @@ func TestModules(t *testing.T) {
 }
 
 // A path within the scripts folder names a part of it, under the ids that the
-// station gives; any other is a folder of its own.
+// station gives; any other is a folder of its own, or a draft for the station.
 func TestFind(t *testing.T) {
 	dir := folder(t, "a.lua", "shop/cart.lua", "shop/b/c.lua", "shop_cart.lua", "shops/d.lua", "lib/util.lua", "Upper.lua", "other.txt")
 	elsewhere := folder(t, "x/y.lua", "z.lua", "z.txt")
+	relative, err := filepath.Rel(dir, filepath.Join(elsewhere, "x", "y.lua"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	library := folder(t, "y.lua", "lib/m.lua")
 	link := filepath.Join(t.TempDir(), "link")
 	if err := os.Symlink(dir, link); err != nil {
 		t.Fatal(err)
@@ -49,7 +54,8 @@ func TestFind(t *testing.T) {
 		{dir + "/Upper.lua", dir, "skipped Upper.lua"},
 		{elsewhere, elsewhere, "x_y x/y.lua, z z.lua"},
 		{elsewhere + "/x", elsewhere + "/x", "y y.lua"},
-		{elsewhere + "/x/y.lua", elsewhere + "/x", "y y.lua"},
+		{library + "/y.lua", library, "y y.lua"},
+		{elsewhere + "/x/y.lua", dir, "y " + relative},
 	} {
 		l, in, err := catalogue.Find(dir, c.path)
 		if err != nil || in != c.folder {
@@ -58,7 +64,7 @@ func TestFind(t *testing.T) {
 		var got []string
 		for _, s := range l.Scripts {
 			got = append(got, string(s.Object)+" "+s.Path)
-			if string(s.Text) != "-- "+s.Path && filepath.Dir(s.Path) != "." && in == dir {
+			if string(s.Text) != "-- "+s.Path && filepath.Dir(s.Path) != "." && in == dir && s.Path != relative {
 				t.Errorf("%q: %s has the text %q", c.path, s.Path, s.Text)
 			}
 		}

@@ -131,12 +131,12 @@ func isLink(root *os.Root, name string) bool {
 // Source gives what a script will be with the texts that it embeds: those that are sent with it, else those of its present
 // source, and others from the folder. Who saves the script that lies in the folder means the texts there, too.
 func (f *Folder) Source(name string, script, present []byte, sent map[string]string) []byte {
-	own, shared := compile.Embeds(name, script)
+	own, _ := compile.Embeds(name, script)
 	_, known := compile.Split(present)
 	if len(own) > 0 && holds(f.opened(), name, script) == nil {
 		known = nil
 	}
-	f.await(name, own, shared, known == nil)
+	f.await(name, own, nil, known == nil)
 	given := map[string][]byte{}
 	for _, t := range known {
 		given[t.Name] = t.Text
@@ -147,6 +147,15 @@ func (f *Folder) Source(name string, script, present []byte, sent map[string]str
 	texts, _ := readOwn(f.opened(), name, own, given)
 	return compile.Join(script, texts)
 }
+
+// Peek gives a text below lib/ as it is now, without watching it.
+func (f *Folder) Peek(name string) (Script, error) {
+	s, _, err := read(f.opened(), name)
+	return s, err
+}
+
+// Expect has texts in lib/ told that appear or change from now on, also those that are missing.
+func (f *Folder) Expect(shared []string) { f.await("", nil, shared, false) }
 
 // await waits until texts have rested that nobody has watched so far, or all, and watches those that are shared.
 func (f *Folder) await(script string, own, shared []string, all bool) {

@@ -13,6 +13,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"sync"
 
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -53,6 +54,24 @@ func decode(b []byte, v any) error {
 func (n *Node) Active() []id.Station {
 	others := *n.others.Load()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(name id.Station) bool { return !others[name].look().active() })
+}
+
+// Gather asks stations at the same time, and leaves out those that do not answer.
+func Gather[Answer any](stations []id.Station, ask func(id.Station) (Answer, bool)) map[id.Station]Answer {
+	var mu sync.Mutex
+	var asked sync.WaitGroup
+	all := map[id.Station]Answer{}
+	for _, station := range stations {
+		asked.Go(func() {
+			if answer, has := ask(station); has {
+				mu.Lock()
+				defer mu.Unlock()
+				all[station] = answer
+			}
+		})
+	}
+	asked.Wait()
+	return all
 }
 
 // Fetch reads a file of an object as another station has it. Reading ends with an error, not with io.EOF, where the

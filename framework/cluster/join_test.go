@@ -28,7 +28,9 @@ func TestJoinIsRefused(t *testing.T) {
 		{"another token, as long", "bad_token", errs.Forbidden},
 	} {
 		folder := filepath.Join(t.TempDir(), "cluster")
-		_, err := Join(t.Context(), folder, "station1", "v1", Settings{Join: at, Token: c.token}, logger(t))
+		settings := local(at)
+		settings.Token = c.token
+		_, err := Join(t.Context(), folder, "station1", "v1", settings, logger(t))
 		if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != c.kind || e.Code != c.code || !strings.Contains(e.Text(), "station cluster token") {
 			t.Errorf("the token %q gives %v", c.token, err)
 		}

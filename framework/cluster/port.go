@@ -24,12 +24,12 @@ import (
 )
 
 // What a connection is for, as the TLS handshake says. See also Identity.votes. The number of a protocol rises when older
-// builds would misunderstand it.
+// builds would misunderstand it. They do if /objects/{id} gets a parameter: an older build calls the object with it.
 const (
-	passing = "station/1" // requests of clients that a station passes on
-	talking = "cluster/2" // what stations ask each other
+	passing = "station/2" // requests of clients that a station passes on
+	talking = "cluster/3" // what stations ask each other
 	further = "stream/1"  // large bodies of both
-	joining = "join/2"    // one request of a station that is no member yet
+	joining = "join/3"    // one request of a station that is no member yet
 	foreign = "build/1"   // what two builds agree on that know no other protocol of each other; nothing follows
 )
 

@@ -345,17 +345,21 @@ func TestAskingIsLeftAtOnce(t *testing.T) {
 
 var commentedOut = regexp.MustCompile(`(?m)^( *)#([^ ])`)
 
-// TestExample: the file that init writes says nothing as it is. With all that it has
+// TestExample: the file that init writes sets what it is told to, and nothing else. With all that it has
 // taken out of the comments it sets every setting, each to its default.
 func TestExample(t *testing.T) {
-	text := string(config.Example(
-		plugin.Info{Name: "tsv", Kind: plugin.Storage, Options: schemas["storage tsv"]}, plugin.Info{Name: "http", Kind: plugin.Transport, Options: schemas["transport http"]}))
-	inFolder(t, text)
+	write := func(set map[string]string) string {
+		return string(config.Example(
+			plugin.Info{Name: "tsv", Kind: plugin.Storage, Options: schemas["storage tsv"]},
+			plugin.Info{Name: "http", Kind: plugin.Transport, Options: schemas["transport http"]}, set))
+	}
+	inFolder(t, write(map[string]string{"log_retention": "90d"}))
 	for _, s := range load(t, sources("station.hcl")).Settings {
-		if s.From != config.Default {
-			t.Errorf("%s is set by the example as it is", s.Name)
+		if told := s.Name == "log_retention"; told != (s.From == config.File) || told && s.Value != "90d" {
+			t.Errorf("%s is %q from %s in the example as it is", s.Name, s.Value, s.Origin())
 		}
 	}
+	text := write(nil)
 	inFolder(t, commentedOut.ReplaceAllString(text, "$1$2"))
 	defaults := load(t, sources("")).Settings
 	all := load(t, sources("station.hcl")).Settings

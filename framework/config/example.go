@@ -13,43 +13,51 @@ import (
 const width = 96
 
 // Example writes a file with every setting of a station with these bundled plugins,
-// each with what it does, and all of them commented out: the values are the defaults.
+// each with what it does. Some options of the storage are set, by their names; all else is commented out: the values are the defaults.
 // A setting is behind a bare #, a comment behind a # and a space.
-func Example(storage, transport plugin.Info) []byte {
+func Example(storage, transport plugin.Info, set map[string]string) []byte {
 	var b strings.Builder
-	comment(&b, "", "The settings of a station. All are commented out, and stand here with their defaults: take away the # of those that you set. "+
+	comment(&b, "", "The settings of a station. Those behind a # have their defaults: take away the # of those that you set. "+
 		"Flags and variables such as STATION_DATA count before this file; \"station config show\" says what holds, and \"station config validate\" what is wrong. "+
 		"Relative paths are relative to this file's folder.")
 	b.WriteByte('\n')
 	for _, o := range stationSettings {
-		example(&b, "", o)
+		example(&b, "", o, nil)
 		b.WriteByte('\n')
 	}
 	comment(&b, "", "Where objects are stored. A station has one storage.")
-	exampleBlock(&b, storage, slices.Concat(storage.Options, pluginSettings))
+	exampleBlock(&b, storage, slices.Concat(storage.Options, pluginSettings), set)
 	b.WriteByte('\n')
 	comment(&b, "", "Where and how the station answers. There may be several transports, each with a block of its own. A plugin of another "+
 		"author is a block with its name and its program.")
 	listening := listenSetting
 	listening.Default = DefaultListen
-	exampleBlock(&b, transport, slices.Concat(plugin.Schema{listening}, servingSettings, optionsOf(transport), pluginSettings))
+	exampleBlock(&b, transport, slices.Concat(plugin.Schema{listening}, servingSettings, optionsOf(transport), pluginSettings), nil)
 	return []byte(b.String())
 }
 
-func exampleBlock(b *strings.Builder, i plugin.Info, settings plugin.Schema) {
-	fmt.Fprintf(b, "#%s %q {\n", i.Kind, i.Name)
+func exampleBlock(b *strings.Builder, i plugin.Info, settings plugin.Schema, set map[string]string) {
+	mark := "#"
+	if len(set) > 0 {
+		mark = ""
+	}
+	fmt.Fprintf(b, "%s%s %q {\n", mark, i.Kind, i.Name)
 	for n, o := range settings {
 		if n > 0 {
 			b.WriteByte('\n')
 		}
-		example(b, "  ", o)
+		example(b, "  ", o, set)
 	}
-	b.WriteString("#}\n")
+	b.WriteString(mark + "}\n")
 }
 
-func example(b *strings.Builder, indent string, o plugin.Option) {
+func example(b *strings.Builder, indent string, o plugin.Option, set map[string]string) {
+	mark, value := "#", o.Default
+	if v, is := set[o.Name]; is {
+		mark, value = "", v
+	}
 	comment(b, indent, o.Doc)
-	fmt.Fprintf(b, "%s#%s = %s\n", indent, o.Name, written(o.Type, o.Default))
+	fmt.Fprintf(b, "%s%s%s = %s\n", indent, mark, o.Name, written(o.Type, value))
 }
 
 // written gives a value as it stands in a file.

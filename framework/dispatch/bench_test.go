@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/dispatch"
+	"github.com/dbbasic/station/framework/feed"
+	"github.com/dbbasic/station/framework/figures"
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/metrics"
@@ -60,11 +62,23 @@ func BenchmarkInvoke(b *testing.B) {
 		{"counter/64of16", "03_counter", 64, 16, 0},
 		{"counter/64of10000keys", "03_counter", 64, 1, 10_000},
 	} {
-		b.Run(c.name, func(b *testing.B) { invokeAll(b, c.script, c.callers, c.objects, c.keys) })
+		b.Run(c.name, func(b *testing.B) { invokeAll(b, c.script, c.callers, c.objects, c.keys, nil) })
 	}
 }
 
-func invokeAll(b *testing.B, script string, callers, objects, keys int) {
+// BenchmarkFollowed is what it costs a call with a commit to tell its changes: if no station can follow them, if nobody does, and
+// if somebody does.
+func BenchmarkFollowed(b *testing.B) {
+	followed := new(feed.Feed)
+	for name, f := range map[string]*feed.Feed{"never": nil, "not": new(feed.Feed), "followed": followed} {
+		b.Run(name, func(b *testing.B) {
+			followed.Follow()
+			invokeAll(b, "03_counter", 1, 1, 0, f)
+		})
+	}
+}
+
+func invokeAll(b *testing.B, script string, callers, objects, keys int, changes *feed.Feed) {
 	text, err := os.ReadFile("../../scripts/tutorial/" + script + ".lua")
 	if err != nil {
 		b.Fatal(err)
@@ -75,7 +89,8 @@ func invokeAll(b *testing.B, script string, callers, objects, keys int) {
 	}
 	d := dispatch.New(dispatch.Options{
 		Station: "s1", Store: still{keys: keys}, Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler),
-		Limits: dispatch.DefaultLimits(), Calls: metrics.NewCalls(), Commits: metrics.NewCommits(), PathOf: func(id.Object) string { return "tutorial/x" },
+		Limits: dispatch.DefaultLimits(), Calls: metrics.NewCalls(), Figures: figures.New(), Commits: metrics.NewCommits(), PathOf: func(id.Object) string { return "tutorial/x" },
+		Changes: changes,
 	})
 	defer func() {
 		if err := d.Close(context.Background()); err != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/dispatch"
+	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -50,7 +51,7 @@ func TestDelete(t *testing.T) {
 	}
 	_, err := s.call("c", "GET")
 	wantKind(t, err, errs.NotFound)
-	if _, _, err := s.State(t.Context(), storage.StateQuery{Object: "c"}); !errs.Is(err, errs.NotFound) {
+	if _, _, err := s.State(t.Context(), host.StateQuery{Object: "c"}); !errs.Is(err, errs.NotFound) {
 		t.Errorf("its state: %v", err)
 	}
 	warm, err := s.Info(t.Context(), "c")

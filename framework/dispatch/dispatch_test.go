@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/dispatch"
@@ -54,7 +55,7 @@ func TestConcurrentIncrementsAreAllCounted(t *testing.T) {
 		if want := (id.Entry{Station: "s1", Boot: 1, Sequence: uint64(i) + 1}); e.ID != want {
 			t.Fatalf("entry %d has id %v, want %v", i, e.ID, want)
 		}
-		if want := fmt.Sprintf(`{"request_id":"r1","n":%d}`, i+1); string(e.Fields) != want {
+		if want := fmt.Sprintf(`{"request_id":"r1","source_version":1,"n":%d}`, i+1); string(e.Fields) != want {
 			t.Fatalf("entry %d has fields %s, want %s", i, e.Fields, want)
 		}
 	}
@@ -228,19 +229,19 @@ func TestStorageDownRefusesWritesAndServesWarmReads(t *testing.T) {
 }
 
 func TestSlowStorageIsNotPromised(t *testing.T) {
-	g := newGate()
-	limits := dispatch.DefaultLimits()
-	limits.Time = 50 * time.Millisecond
-	s := newStation(t, limits, func(m *storagetest.Memory) { m.OnCommit = g.hook })
-	s.put(t, "c", counter)
-	_, err := s.call("c", "GET")
-	wantKind(t, err, errs.Unknown)
-	_, err = s.call("c", "PUT")
-	wantKind(t, err, errs.Unavailable)
-	g.verdict <- nil
-	until(t, "the read is answered", func() bool {
-		r, err := s.call("c", "PUT")
-		return err == nil && count(t, r) == 1
+	synctest.Test(t, func(t *testing.T) {
+		g := newGate()
+		s := newStation(t, dispatch.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
+		s.put(t, "c", counter)
+		_, err := s.call("c", "GET")
+		wantKind(t, err, errs.Unknown)
+		_, err = s.call("c", "PUT")
+		wantKind(t, err, errs.Unavailable)
+		g.verdict <- nil
+		until(t, "the read is answered", func() bool {
+			r, err := s.call("c", "PUT")
+			return err == nil && count(t, r) == 1
+		})
 	})
 }
 
@@ -259,12 +260,12 @@ func TestUnknownObjectStationAndMethod(t *testing.T) {
 	}
 }
 
-// The request id in an entry is the station's word, whatever the script says.
-func TestRequestIDCannotBeForged(t *testing.T) {
+// The request id and the version in an entry are the station's word, whatever the script says.
+func TestOriginCannotBeForged(t *testing.T) {
 	s := newStation(t, dispatch.DefaultLimits(), nil)
 	s.put(t, "c", `
 function GET()
-  log.info("forged", { request_id = "forged", a = 1 })
+  log.info("forged", { request_id = "forged", source_version = 7, version = "2.0" })
   log.info("deeper", { a = { request_id = "kept" } })
   log.info("bare")
   return { count = 0 }
@@ -274,7 +275,8 @@ end`)
 	for _, e := range s.logs(t, "c") {
 		got = append(got, string(e.Fields))
 	}
-	want := []string{`{"request_id":"r1","a":1}`, `{"request_id":"r1","a":{"request_id":"kept"}}`, `{"request_id":"r1"}`}
+	const own = `{"request_id":"r1","source_version":1`
+	want := []string{own + `,"version":"2.0"}`, own + `,"a":{"request_id":"kept"}}`, own + `}`}
 	if !slices.Equal(got, want) {
 		t.Errorf("fields %q, want %q", got, want)
 	}
@@ -284,15 +286,15 @@ func TestState(t *testing.T) {
 	s := newStation(t, dispatch.DefaultLimits(), nil)
 	s.put(t, "c", `function GET() for _, k in ipairs{ "b", "a2", "a1", "a3" } do state.set(k, k) end return { count = 0 } end`)
 	s.mustCount(t, "c", "GET")
-	p, more, err := s.State(t.Context(), storage.StateQuery{Object: "c", Prefix: "a", After: "a1", Limit: 1})
+	p, more, err := s.State(t.Context(), host.StateQuery{Object: "c", Prefix: "a", After: "a1", Limit: 1})
 	if err != nil || len(p) != 1 || p[0].Key != "a2" || string(p[0].Value) != `"a2"` || !more {
 		t.Errorf("page %+v, %v", p, err)
 	}
-	p, more, err = s.State(t.Context(), storage.StateQuery{Object: "c"})
+	p, more, err = s.State(t.Context(), host.StateQuery{Object: "c"})
 	if err != nil || len(p) != 4 || more {
 		t.Errorf("all: %+v, %v", p, err)
 	}
-	_, _, err = s.State(t.Context(), storage.StateQuery{Object: "nobody"})
+	_, _, err = s.State(t.Context(), host.StateQuery{Object: "nobody"})
 	wantKind(t, err, errs.NotFound)
 }
 

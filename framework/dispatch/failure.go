@@ -6,6 +6,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/recent"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -18,19 +19,22 @@ const (
 )
 
 // logFailure adds the entry that tells people why a call failed, where the
-// script ran at all.
+// script ran at all. Who made the call reads the whole message; logs have it without credentials.
 func (tx *transaction) logFailure(err error) {
-	e := errs.From(err)
-	fields := map[string]any{"code": e.CodeOf()}
-	level := storage.Error
+	e := *errs.From(err)
 	switch e.Kind {
-	case errs.Refused:
-		level = storage.Warning
-		fields["status"] = e.HTTPStatus()
-	case errs.Script, errs.Limit, errs.Timeout:
-		tx.tellFailure(e)
+	case errs.Refused, errs.Script, errs.Limit, errs.Timeout:
 	default:
 		return
+	}
+	e.Message = recent.HideIn(e.Text(), tx.task.call)
+	fields := map[string]any{"code": e.CodeOf()}
+	level := storage.Error
+	if e.Kind == errs.Refused {
+		level = storage.Warning
+		fields["status"] = e.HTTPStatus()
+	} else {
+		tx.tellFailure(&e)
 	}
 	if e.Traceback != "" {
 		fields["traceback"] = e.Traceback

@@ -8,6 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
+	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
@@ -49,6 +50,52 @@ func TestScan(t *testing.T) {
 		}
 		if l.state.bytes != 0 || l.state.all.Len() != 0 {
 			t.Fatalf("%d bytes are counted for an empty state", l.state.bytes)
+		}
+	})
+}
+
+// TestGroups reads pages of a state with groups until there are no more: together they are all keys, each once, and the
+// groups count the others.
+func TestGroups(t *testing.T) {
+	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', ':', '\U0010ffff'}), 0, 4, -1)
+	tests.Checks(t, 10, 100)
+	rapid.Check(t, func(t *rapid.T) {
+		var l live
+		keys := rapid.SliceOfDistinct(text.Filter(func(s string) bool { return s != "" }), func(s string) string { return s }).Draw(t, "keys")
+		for _, k := range keys {
+			l.state.all.Set(k, item{value: []byte(k)})
+		}
+		slices.Sort(keys)
+		q := host.StateQuery{Prefix: text.Draw(t, "prefix"), Delimiter: rapid.SampledFrom([]string{"", ":", "::", "a"}).Draw(t, "delimiter"), Limit: rapid.IntRange(0, 3).Draw(t, "limit")}
+		if q.Reverse = rapid.Bool().Draw(t, "reverse"); q.Reverse {
+			slices.Reverse(keys)
+		}
+		var want, got []host.StateRow
+		for _, k := range keys {
+			rest, in := strings.CutPrefix(k, q.Prefix)
+			first, _, grouped := strings.Cut(rest, q.Delimiter)
+			group := q.Prefix + first + q.Delimiter
+			switch {
+			case !in:
+			case q.Delimiter == "" || !grouped:
+				want = append(want, host.StateRow{Key: k, Value: []byte(k)})
+			case len(want) > 0 && want[len(want)-1].Key == group:
+				want[len(want)-1].Count++
+			default:
+				want = append(want, host.StateRow{Key: group, Count: 1})
+			}
+		}
+		for more := true; more; {
+			var page []host.StateRow
+			if page, more = l.page(q); q.Limit > 0 && len(page) > q.Limit || more && len(page) == 0 {
+				t.Fatalf("a page has %d rows", len(page))
+			}
+			if got = append(got, page...); more {
+				q.After = page[len(page)-1].Key
+			}
+		}
+		if d := cmp.Diff(want, got); d != "" {
+			t.Fatalf("%+v (-want +got):\n%s", q, d)
 		}
 	})
 }

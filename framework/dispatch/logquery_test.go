@@ -79,7 +79,7 @@ func TestLogQuerySeesEarlierCalls(t *testing.T) {
 	s.notes(t, 1)
 	r, err := s.call("diary", "PUT")
 	if got := string(r.Body); err != nil || strings.Contains(got, "staged") ||
-		!strings.HasPrefix(got, `[{"entry_id":"s1.1.1","level":"INFO","message":"note 1","n":"1","request_id":"r1","timestamp":"`) {
+		!strings.HasPrefix(got, `[{"entry_id":"s1.1.1","level":"INFO","message":"note 1","n":"1","request_id":"r1","source_version":1,"timestamp":"`) {
 		t.Errorf("got %s, %v", got, err)
 	}
 	r, err = s.call("diary", "PUT")

@@ -65,6 +65,25 @@ func (d *Dispatcher) RetryJobs(ctx context.Context, name id.Object, requestID st
 	return n, err
 }
 
+// CancelFailedJobs removes all jobs that failed for good, and says how many.
+func (d *Dispatcher) CancelFailedJobs(ctx context.Context, name id.Object, requestID string) (n int, err error) {
+	_, err = d.operate(ctx, name, requestID, func(_ context.Context, tx *transaction) (done, error) {
+		var failed []string // at most mostFailed
+		tx.live().eachJob(func(j jobs.Job) bool {
+			if j.GaveUp {
+				failed = append(failed, j.Key())
+			}
+			return true
+		})
+		for _, key := range failed {
+			tx.drop(key)
+		}
+		n = len(failed)
+		return done{"failed jobs cancelled", map[string]any{"jobs": n}}, nil
+	})
+	return n, err
+}
+
 // HeldJobsError says why the jobs of an imported object do not run.
 func HeldJobsError(name id.Object) error {
 	return errs.New(errs.Conflict, "jobs_stopped", "The object %q was imported, and runs no job until you say \"station jobs resume %[1]s\".", name)

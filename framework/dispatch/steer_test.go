@@ -62,3 +62,27 @@ function broken() error("no") end`)
 		t.Errorf("ran %q", ran)
 	}
 }
+
+// TestCancelFailedJobs: all jobs that failed for good go, and those that wait stay.
+func TestCancelFailedJobs(t *testing.T) {
+	s := newStation(t, dispatch.DefaultLimits(), nil)
+	s.put(t, "a", `
+function POST()
+  for i = 1, 3 do schedule.after(0, "broken", nil, { retries = 0 }) end
+  schedule.after(3600, "broken", nil, { name = "later" })
+end
+function broken() error("no") end`)
+	if _, err := s.call("a", "POST"); err != nil {
+		t.Fatal(err)
+	}
+	s.runDue(t, "a")
+	for _, want := range []int{3, 0} {
+		if n, err := s.CancelFailedJobs(t.Context(), "a", "r1"); n != want || err != nil {
+			t.Errorf("%d jobs are cancelled, %v; want %d", n, err, want)
+		}
+	}
+	order := host.JobOrder{Object: "a", Action: host.CancelJob, Name: "later"}
+	if _, err := s.SteerJob(t.Context(), order, func(jobs.Job) bool { return false }); err != nil {
+		t.Errorf("the job that waits: %v", err)
+	}
+}

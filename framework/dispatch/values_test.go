@@ -7,8 +7,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/dbbasic/station/framework/dispatch"
+	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/tests"
-	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
@@ -55,7 +55,7 @@ func TestStateValuesReadTheSameEverywhere(t *testing.T) {
 		s.put(t, "v", source)
 		check("after export and import", "GET")
 		for i, v := range values {
-			page, _, err := s.State(t.Context(), storage.StateQuery{Object: "v", Prefix: luaKey(i), Limit: 1})
+			page, _, err := s.State(t.Context(), host.StateQuery{Object: "v", Prefix: luaKey(i), Limit: 1})
 			if err != nil {
 				rt.Fatal(err)
 			}

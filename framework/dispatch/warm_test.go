@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/dbbasic/station/framework/dispatch"
@@ -225,4 +226,21 @@ func TestNothingIsLostByEviction(t *testing.T) {
 	}
 	_, all := s.Warm(numbered(0))
 	until(t, "the budget holds", func() bool { _, all = s.Warm(numbered(0)); return all <= limits.Warm })
+}
+
+// TestSlowLoad: the state of an object takes longer to load than a call may wait. It is loaded all the same, for the calls that follow.
+func TestSlowLoad(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limits := dispatch.DefaultLimits()
+		s := newStation(t, limits, nil)
+		s.put(t, "large", counter)
+		s.disk.slow.Store(int64(2 * limits.Time))
+		if _, err := s.call("large", "GET"); !errs.Is(err, errs.Timeout) {
+			t.Fatalf("the first call gives %v", err)
+		}
+		s.disk.slow.Store(int64(time.Hour)) // nothing may be loaded again
+		if n := s.mustCount(t, "large", "GET"); n != 1 {
+			t.Errorf("the next call counts %d", n)
+		}
+	})
 }

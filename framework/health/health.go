@@ -34,7 +34,7 @@ func Of(list []pluginhost.Status, registry plugin.Health) host.Health {
 		{Name: host.CheckRegistry, Minor: true}, // or a load balancer would drop all stations when their leader dies
 	}}
 	if !registry.OK {
-		health.Checks[2].Problem = sentence(registry.Problem)
+		health.Checks[2].Problem = Ended(registry.Problem)
 	}
 	return health
 }
@@ -49,7 +49,7 @@ func unwell(p *pluginhost.Status) string {
 	default:
 		times = fmt.Sprintf(" (it was started again %d times)", p.Restarts)
 	}
-	return fmt.Sprintf("The %s plugin %q is %s%s: %s", p.Spec.Kind, p.Spec.Name, state(p), times, sentence(p.Problem))
+	return fmt.Sprintf("The %s plugin %q is %s%s: %s", p.Spec.Kind, p.Spec.Name, state(p), times, Ended(p.Problem))
 }
 
 func state(p *pluginhost.Status) string {
@@ -59,8 +59,8 @@ func state(p *pluginhost.Status) string {
 	return "not well"
 }
 
-// sentence ends a text that may have no end.
-func sentence(s string) string {
+// Ended ends a text that may have no end.
+func Ended(s string) string {
 	if s == "" || strings.ContainsAny(s[len(s)-1:], ".!?") {
 		return s
 	}

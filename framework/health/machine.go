@@ -8,10 +8,13 @@ import (
 	"time"
 
 	"github.com/shirou/gopsutil/v4/cpu"
+	"github.com/shirou/gopsutil/v4/disk"
 	"github.com/shirou/gopsutil/v4/mem"
 	"github.com/shirou/gopsutil/v4/process"
 
+	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/errs"
 )
 
 // Load is how busy a machine is, in percent.
@@ -29,6 +32,7 @@ type Machine struct {
 	taken time.Time
 	used  map[int]float64 // seconds of processors that each of the station's processes had used by then
 	now   Load            // of processors, in the time before that
+	busy  time.Time       // since when the processors have no time left; zero if they have some
 }
 
 // NewMachine begins to measure.
@@ -48,13 +52,45 @@ func (m *Machine) Load(ctx context.Context) Load {
 	return m.now
 }
 
+// full is how many percent of the processors are in use if nothing is left of them: some always go to nobody.
+const full = 95
+
+// Busy says since when the processors of the machine have no time left; zero if they have some.
+func (m *Machine) Busy(ctx context.Context) time.Time {
+	m.Load(ctx)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.busy
+}
+
+// Watch has Busy notice when the processors become busy, until ctx ends.
+func (m *Machine) Watch(ctx context.Context) {
+	for ctx.Err() == nil {
+		m.Load(ctx)
+		select {
+		case <-ctx.Done():
+		case <-time.After(10 * time.Second):
+		}
+	}
+}
+
+// note notes how busy the processors were since a time.
+func (m *Machine) note(percent float64, since time.Time) {
+	switch m.now.Processors = percent; {
+	case percent < full:
+		m.busy = time.Time{}
+	case m.busy.IsZero():
+		m.busy = since
+	}
+}
+
 // measure keeps what was, where the system does not tell.
 func (m *Machine) measure(ctx context.Context, now time.Time) {
 	if v, err := mem.VirtualMemoryWithContext(ctx); err == nil {
 		m.now.Memory = percent(v.UsedPercent)
 	}
 	if all, err := cpu.PercentWithContext(ctx, 0, false); err == nil && len(all) == 1 { // since the call before
-		m.now.Processors = percent(all[0])
+		m.note(percent(all[0]), m.taken)
 	}
 	own := m.own(ctx)
 	if count, err := cpu.CountsWithContext(ctx, true); err == nil && !m.taken.IsZero() {
@@ -84,6 +120,15 @@ func (m *Machine) own(ctx context.Context) (seconds float64) {
 	}
 	m.used = used
 	return seconds
+}
+
+// Disk says how much room there is on the disk of a folder, for those who are not root.
+func Disk(ctx context.Context, folder string) (host.Disk, error) {
+	u, err := disk.UsageWithContext(ctx, folder)
+	if err != nil {
+		return host.Disk{}, errs.Wrap(errs.Unavailable, "health.Disk", err, "The system does not say how much room there is in %s.", folder)
+	}
+	return host.Disk{Free: u.Free, Total: u.Total}, nil
 }
 
 // percent keeps a tenth, within 0 and 100.

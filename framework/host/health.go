@@ -11,6 +11,9 @@ type Health struct {
 	Checks []Check // each of CheckPlugins, CheckStorage and CheckRegistry once, in this order, and CheckCopies in a cluster
 }
 
+// Disk is the room on a disk, in bytes.
+type Disk struct{ Free, Total uint64 }
+
 // Check is one thing that a station needs.
 type Check struct {
 	Name    string

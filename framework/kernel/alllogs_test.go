@@ -19,6 +19,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
+const chatty = `function GET(request) log.info(request.text or "said", { n = request.n }) return "ok" end
+function PUT() state.set("n", 1) return "ok" end`
+
+func (b *bench) say(object id.Object, text string) error {
+	_, err := b.Invoke(b.t.Context(), host.Call{Object: object, Method: "GET", Query: []host.Field{{Name: "text", Value: text}}})
+	return err
+}
+
 // texts gives the entries of a page as object and message.
 func texts(p host.EntriesPage) (list []string) {
 	for _, e := range p.Entries {

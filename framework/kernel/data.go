@@ -75,7 +75,7 @@ func (h *Host) PutFile(ctx context.Context, f host.FileChange, r io.Reader) (sto
 	if err != nil {
 		return storage.File{}, false, err
 	}
-	u, err := h.receive(ctx, f.Object, r)
+	u, err := h.Receive(ctx, f.Object, r)
 	if err != nil {
 		return storage.File{}, false, err
 	}
@@ -91,20 +91,20 @@ func (h *Host) DeleteFile(ctx context.Context, d host.FileChange) error {
 }
 
 // SetState sets a key of an object's state, in a commit of its own between two of its calls. After errs.Unknown the
-// value may have been stored.
-func (h *Host) SetState(ctx context.Context, s host.StateChange) error {
+// value may have been stored. It gives the hash of the value as it is stored.
+func (h *Host) SetState(ctx context.Context, s host.StateChange) (hash string, err error) {
 	served, err := h.objects.Find(s.Object)
 	if err != nil {
-		return err
+		return "", err
 	}
 	limits := served.Script.Limits
 	if err := checkKey(s.Key, limits.Key); err != nil {
-		return err
+		return "", err
 	}
 	if s.Value, err = luahost.StateValue(s.Value, limits); err != nil {
-		return err
+		return "", err
 	}
-	return h.dispatch.SetState(ctx, s)
+	return storage.Hash(s.Value), h.dispatch.SetState(ctx, s)
 }
 
 // DeleteState ends a key, as SetState makes one.

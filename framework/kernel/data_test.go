@@ -50,7 +50,7 @@ func TestPutFileLeavesNothing(t *testing.T) {
 		"a path":           {host.FileChange{Object: "a", Name: "../f"}, errs.Invalid},
 		"no type":          {host.FileChange{Object: "a", Name: "f", Type: "a\nb"}, errs.Invalid},
 		"one that is":      {host.FileChange{Object: "a", Name: "there", IfAbsent: true}, errs.Precondition},
-		"one that is none": {host.FileChange{Object: "a", Name: "f", IfMatch: host.AnyFile}, errs.Precondition},
+		"one that is none": {host.FileChange{Object: "a", Name: "f", IfMatch: host.Any}, errs.Precondition},
 	} {
 		r := &touched{Reader: strings.NewReader("x")}
 		_, _, err := h.PutFile(t.Context(), c.file, r)
@@ -143,7 +143,8 @@ func TestSetStateOfAnObject(t *testing.T) {
 	b := newBench(t, "a.lua", keeps)
 	h := b.Host
 	set := func(key, value string) error {
-		return h.SetState(t.Context(), host.StateChange{Object: "a", Key: key, Value: []byte(value)})
+		_, err := h.SetState(t.Context(), host.StateChange{Object: "a", Key: key, Value: []byte(value)})
+		return err
 	}
 	if err := set("k", ` { "b" : 1.0, "a" : [ ] } `); err != nil {
 		t.Fatal(err)
@@ -160,10 +161,11 @@ func TestSetStateOfAnObject(t *testing.T) {
 	fails(t, "a key of the station's own", set("\x00a", "1"), errs.Invalid, "bad_key")
 	fails(t, "a key of no text", set("\xff", "1"), errs.Invalid, "bad_key")
 	fails(t, "a long key", set(strings.Repeat("k", storage.MaxKey+1), "1"), errs.TooLarge, "key_limit")
-	fails(t, "no object", h.SetState(t.Context(), host.StateChange{Object: "none", Key: "k", Value: []byte("1")}), errs.NotFound, "")
+	_, err = h.SetState(t.Context(), host.StateChange{Object: "none", Key: "k", Value: []byte("1")})
+	fails(t, "no object", err, errs.NotFound, "")
 	fails(t, "no object", h.DeleteState(t.Context(), host.StateChange{Object: "none", Key: "k"}), errs.NotFound, "")
 	fails(t, "no key", h.DeleteState(t.Context(), host.StateChange{Object: "a", Key: "none"}), errs.NotFound, "no_such_key")
-	page, _, err := h.State(t.Context(), storage.StateQuery{Object: "a"})
+	page, _, err := h.State(t.Context(), host.StateQuery{Object: "a"})
 	if err != nil || len(page) != 1 {
 		t.Errorf("the state is %v, %v", page, err)
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/dbbasic/station/framework/dispatch"
+	"github.com/dbbasic/station/framework/health"
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/jobs"
 	"github.com/dbbasic/station/sdk/id"
@@ -47,6 +48,15 @@ func (h *Host) Metadata(ctx context.Context, caller id.Caller, object id.Object)
 	m.Keys, m.MoreKeys, err = h.keys(ctx, object)
 	return m, err
 }
+
+// Sizes says about how many bytes objects take on this station's disk, in the order of objects; of a member of a cluster these are its
+// copies. Storage looks at the files of each, so ask for what is shown, and for storage.MaxPage at most.
+func (h *Host) Sizes(ctx context.Context, objects []id.Object) ([]int64, error) {
+	return h.store.Sizes(ctx, objects)
+}
+
+// Disk says how much room there is where the data folder is.
+func (h *Host) Disk(ctx context.Context) (host.Disk, error) { return health.Disk(ctx, h.data) }
 
 // keyPages is how many pages of state are read for the names of its keys: of large values each has about 4 MiB.
 const keyPages = 4

@@ -185,7 +185,7 @@ func TestReadsOfModules(t *testing.T) {
 	ctx := t.Context()
 	const m = id.Object("lib_util_m")
 	b.until("the module's source is the newest", func() bool {
-		s, err := h.Source(ctx, m)
+		s, _, err := h.Source(ctx, m)
 		b.must(err)
 		return s.Version == 2 && string(s.Text) == "return 2" && s.Hash == storage.Hash(s.Text)
 	})
@@ -193,7 +193,7 @@ func TestReadsOfModules(t *testing.T) {
 	if err != nil || len(list) != 2 {
 		t.Errorf("versions: %v, %v", list, err)
 	}
-	if v, err := h.Version(ctx, m, 1); err != nil || string(v.Text) != "return 1" {
+	if v, _, err := h.Version(ctx, m, 1); err != nil || string(v.Text) != "return 1" {
 		t.Errorf("version 1: %s, %v", v.Text, err)
 	}
 	if diff, err := h.Diff(ctx, m, 1, 0); err != nil || !strings.Contains(string(diff), "\n-return 1\n") || !strings.Contains(string(diff), "\n+return 2\n") {
@@ -207,10 +207,10 @@ func TestReadsOfModules(t *testing.T) {
 	}
 	for what, read := range map[string]func() error{
 		"a call":     func() error { _, err := h.Invoke(ctx, host.Call{Object: m, Method: "GET"}); return err },
-		"its state":  func() error { _, _, err := h.State(ctx, storage.StateQuery{Object: m}); return err },
+		"its state":  func() error { _, _, err := h.State(ctx, host.StateQuery{Object: m}); return err },
 		"its tests":  func() error { _, err := h.Test(ctx, m); return err },
-		"no version": func() error { _, err := h.Version(ctx, m, 3); return err },
-		"no module":  func() error { _, err := h.Source(ctx, "lib_none"); return err },
+		"no version": func() error { _, _, err := h.Version(ctx, m, 3); return err },
+		"no module":  func() error { _, _, err := h.Source(ctx, "lib_none"); return err },
 	} {
 		if err := read(); !errs.Is(err, errs.NotFound) {
 			t.Errorf("%s: %v", what, err)
@@ -228,12 +228,12 @@ func TestReadsOfModules(t *testing.T) {
 		}
 	}
 	b.restart()
-	if s, err := b.Source(ctx, m); err != nil || s.Version != 2 {
+	if s, _, err := b.Source(ctx, m); err != nil || s.Version != 2 {
 		t.Errorf("after a restart: %+v, %v", s, err)
 	}
 	b.must(os.Remove(b.path("lib/util/m.lua")))
 	b.until("a module without its file is gone", func() bool {
-		_, err := b.Source(ctx, m)
+		_, _, err := b.Source(ctx, m)
 		return errs.Is(err, errs.NotFound)
 	})
 }

@@ -1,11 +1,13 @@
 package kernel
 
 import (
+	"cmp"
 	"context"
 	"time"
 
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/publish"
 	"github.com/dbbasic/station/framework/scripttest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -24,6 +26,25 @@ func (h *Host) Test(ctx context.Context, object id.Object) (host.TestReport, err
 	if err != nil {
 		return host.TestReport{}, err
 	}
+	return h.test(ctx, s)
+}
+
+// TestDraft is Test for a source that is not saved. Errors are those of a save, too.
+func (h *Host) TestDraft(ctx context.Context, p host.Publication) (host.TestReport, error) {
+	s, err := h.draft(ctx, p)
+	if err != nil {
+		return host.TestReport{}, err
+	}
+	return h.test(ctx, s)
+}
+
+// draft gives what an object would run if a publication were saved.
+func (h *Host) draft(ctx context.Context, p host.Publication) (s publish.Served, err error) {
+	waited := h.dispatch.Occupy(ctx, func(func()) { s, err = h.objects.Draft(ctx, p) })
+	return s, cmp.Or(waited, err)
+}
+
+func (h *Host) test(ctx context.Context, s publish.Served) (host.TestReport, error) {
 	ctx, cancel := context.WithTimeout(ctx, TestTime)
 	defer cancel()
 	select {
@@ -35,10 +56,11 @@ func (h *Host) Test(ctx context.Context, object id.Object) (host.TestReport, err
 		return host.TestReport{}, e
 	}
 	var report host.TestReport
+	var err error
 	waited := h.dispatch.Occupy(ctx, func(pass func()) {
 		load := func() (*luahost.VM, error) { return s.Script.Load(pass) }
 		report, err = scripttest.Run(ctx, load, scripttest.Options{
-			Object: object, Station: h.station, Version: s.Version, Limits: h.dispatch.Limits, Pass: pass,
+			Object: s.Object, Station: h.station, Version: s.Version, Limits: h.dispatch.Limits, Pass: pass,
 		})
 	})
 	if waited != nil {

@@ -11,15 +11,19 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// cursorOf makes a cursor of a rank. In the order of time that is a microsecond since 1970, and how many of its entries
-// were given.
-func cursorOf(r rank) string { return fmt.Sprintf("%d.%d", r.Boot, r.Sequence) }
+// place is a place in the order of time, and the cursor that says it.
+type place struct {
+	micro uint64 // microseconds since 1970
+	given uint64 // entries of that time that were given
+}
 
-func parseCursor(s string) (r rank, err error) {
-	if _, err := fmt.Sscanf(s, "%d.%d", &r.Boot, &r.Sequence); err != nil || cursorOf(r) != s || r.Boot > 1<<61 {
-		return r, errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of the logs of all objects.", s)
+func (p place) String() string { return fmt.Sprintf("%d.%d", p.micro, p.given) }
+
+func parsePlace(s string) (p place, err error) {
+	if _, err := fmt.Sscanf(s, "%d.%d", &p.micro, &p.given); err != nil || p.String() != s || p.micro > 1<<61 {
+		return p, errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of the logs of all objects.", s)
 	}
-	return r, nil
+	return p, nil
 }
 
 func micro(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }
@@ -33,16 +37,16 @@ func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (host.EntriesPage
 		return host.EntriesPage{}, err
 	}
 	logs := storage.LogsQuery{Since: q.Since, Until: q.Until, Oldest: q.Oldest, Limit: 1}
-	var at rank
+	var from place
 	if q.Cursor != "" {
 		var err error
-		if at, err = parseCursor(q.Cursor); err != nil {
+		if from, err = parsePlace(q.Cursor); err != nil {
 			return host.EntriesPage{}, err
 		}
 		if q.Oldest {
-			logs.Since = time.UnixMicro(int64(at.Boot))
+			logs.Since = time.UnixMicro(int64(from.micro))
 		} else {
-			logs.Until = time.UnixMicro(int64(at.Boot) + 1)
+			logs.Until = time.UnixMicro(int64(from.micro) + 1)
 		}
 	}
 	leave, err := r.enter(ctx)
@@ -50,25 +54,12 @@ func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (host.EntriesPage
 		return host.EntriesPage{}, err
 	}
 	defer leave()
-	turn := uint64(0) // turns the order of times round
+	m := &merge{store: r.store, most: q.Limit}
 	if !q.Oldest {
-		turn = math.MaxUint64
+		m.turn = math.MaxUint64
 	}
-	m := &merge{store: r.store, most: q.Limit, rank: func(e *storage.Entry) rank { return rank{Boot: micro(e.Time) ^ turn} }}
-	if err := m.open(ctx, r.objects.Logged(), logs, nil); err != nil {
+	if err := m.open(ctx, r.objects.Logged(), logs); err != nil {
 		return host.EntriesPage{}, err
 	}
-	skip := at.Sequence
-	at.Sequence = 0
-	page, more, err := m.page(ctx, &q, rank{Boot: math.MaxUint64}, func(r rank) (string, bool) {
-		if r.Boot^turn != at.Boot {
-			at, skip = rank{Boot: r.Boot ^ turn}, 0
-		}
-		at.Sequence++
-		return cursorOf(at), at.Sequence <= skip
-	})
-	if !more {
-		page.Next = ""
-	}
-	return page, err
+	return m.page(ctx, &q, from)
 }

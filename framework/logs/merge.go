@@ -8,21 +8,17 @@ import (
 	"github.com/tidwall/btree"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/dbbasic/station/framework/dispatch"
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// rank orders the entries of several logs: by their numbers, or by their times in place of the boot.
-type rank = dispatch.Place
-
-// merge reads several logs as one, the entry of the lowest rank first. Entries of one log keep
-// their order: one that ranks lower than the entry before it counts as that.
+// merge reads several logs as one, in the order of time. Entries of one log keep their order: one that comes later with an earlier
+// time counts as of the time of the entry before it.
 type merge struct {
 	store Store
-	rank  func(*storage.Entry) rank
+	turn  uint64                 // 0 for the oldest entry first; all bits for the newest, as the highest time is the lowest rank then
 	most  int                    // entries that are read of a log at once
 	logs  *btree.BTreeG[*oneLog] // that are not at their end, by the ranks of their next entries
 }
@@ -32,7 +28,7 @@ type oneLog struct {
 	q       storage.LogsQuery // for entries
 	entries []storage.Entry   // read and not given yet; they are read if there are none
 	after   string            // cursor of what follows them
-	next    rank              // of the next entry
+	next    uint64            // rank of the next entry: its time in microseconds, turned round by merge.turn
 }
 
 const (
@@ -40,11 +36,10 @@ const (
 	smallest = 4 << 10 // bytes of an entry that is kept until it is its turn, however many logs there are
 )
 
-// open begins with the first entries that a query finds in the logs of objects. Seek, nil for none, changes the query
-// for one log, or leaves that out.
-func (m *merge) open(ctx context.Context, objects []id.Object, q storage.LogsQuery, seek func(context.Context, *storage.LogsQuery) (some bool, err error)) error {
+// open begins with the first entries that a query finds in the logs of objects.
+func (m *merge) open(ctx context.Context, objects []id.Object, q storage.LogsQuery) error {
 	m.logs = btree.NewBTreeG(func(a, b *oneLog) bool {
-		return cmp.Or(a.next.Compare(b.next), cmp.Compare(a.q.Object, b.q.Object)) < 0
+		return cmp.Or(cmp.Compare(a.next, b.next), cmp.Compare(a.q.Object, b.q.Object)) < 0
 	})
 	all, reading := errgroup.WithContext(ctx)
 	all.SetLimit(readers)
@@ -52,11 +47,6 @@ func (m *merge) open(ctx context.Context, objects []id.Object, q storage.LogsQue
 		all.Go(func() error {
 			l := &oneLog{q: q}
 			l.q.Object = object
-			if seek != nil {
-				if some, err := seek(reading, &l.q); !some || err != nil {
-					return err
-				}
-			}
 			err := m.read(reading, l)
 			if len(l.entries) > 0 && sizeOf(&l.entries[0]) > smallest {
 				l.entries = nil // it is read again
@@ -95,9 +85,7 @@ func (m *merge) read(ctx context.Context, l *oneLog) error {
 
 // put puts a log where its next entry belongs.
 func (m *merge) put(l *oneLog) {
-	if r := m.rank(&l.entries[0]); r.Compare(l.next) > 0 {
-		l.next = r
-	}
+	l.next = max(l.next, micro(l.entries[0].Time)^m.turn)
 	m.logs.Set(l)
 }
 
@@ -125,34 +113,37 @@ const (
 	mostTime   = time.Second
 )
 
-// page gives entries up to a rank that pass the filter of q, and says whether others follow. place
-// gives the cursor behind an entry of a rank; seen leaves it out.
-func (m *merge) page(ctx context.Context, q *storage.LogsQuery, end rank, place func(rank) (cursor string, seen bool)) (page host.EntriesPage, more bool, err error) {
+// page gives entries behind a place that pass the filter of q. Next is empty if no others follow.
+func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from place) (page host.EntriesPage, err error) {
 	filter, began, size := storage.NewLogFilter(q), time.Now(), 0
+	at := place{micro: from.micro}
 	for {
 		l, some := m.logs.Min()
-		if !some || l.next.Compare(end) > 0 {
-			return page, false, nil
+		if !some {
+			page.Next = ""
+			return page, nil
 		}
 		if page.Scanned > 0 && (len(page.Entries) >= q.Limit || page.Scanned >= mostLooked || size >= mostBytes || page.Scanned%256 == 0 && time.Since(began) > mostTime) {
-			return page, true, nil
+			return page, nil
 		}
-		r := l.next
+		when := l.next ^ m.turn
 		e, ok, err := m.take(ctx)
 		if err != nil {
-			return host.EntriesPage{}, false, err
+			return host.EntriesPage{}, err
 		}
 		if !ok {
 			continue
 		}
-		cursor, seen := place(r)
-		if seen {
+		if when != at.micro {
+			at = place{micro: when}
+		}
+		if at.given++; at.micro == from.micro && at.given <= from.given {
 			continue
 		}
 		page.Scanned++
-		page.Next = cursor
+		page.Next = at.String()
 		if filter.Takes(&e.Entry) {
-			page.Entries, page.Cursors = append(page.Entries, e), append(page.Cursors, cursor)
+			page.Entries = append(page.Entries, e)
 			size += sizeOf(&e.Entry)
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -59,6 +61,76 @@ func TestGuessesOfModules(t *testing.T) {
 		}
 		if _, _, err = p.Link(nil); err == nil || !strings.HasSuffix(errs.From(err).Message, end) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
+// TestNilsHaveReasons: an error about a nil says why a function of the station had nothing to give, or that another server refused.
+func TestNilsHaveReasons(t *testing.T) {
+	const fetch = `local answer = http.fetch{ url = "https://pay.example/links?key=k" } `
+	for _, c := range []struct {
+		body   string
+		answer outgoing.Response
+		want   string
+	}{
+		{`return "Bearer " .. env.secret("KEY")`, outgoing.Response{},
+			"attempt to concatenate a nil value. Before that, env.secret gave nil: the station has no secret 'KEY': secrets does not list it, or it is not set"},
+		{fetch + "return answer.json", outgoing.Response{Error: "connection refused"},
+			"attempt to index local 'answer' (a nil value). Before that, http.fetch gave nil: connection refused"},
+		{fetch + "return answer.json.url", outgoing.Response{Status: 500},
+			"attempt to index field 'json' (a nil value). Before that, a request got the status 500 from https://pay.example/links"},
+		{fetch + "return answer.json.url", outgoing.Response{Status: 200}, "attempt to index field 'json' (a nil value)"},
+		{`return time.parse("soon") + 1`, outgoing.Response{},
+			"attempt to perform arithmetic on a nil value. Before that, time.parse gave nil: 'soon' is no time like 2006-01-02T15:04:05Z or 2006-01-02"},
+		{`return time.now() < time.parse("soon")`, outgoing.Response{},
+			"attempt to compare number with nil. Before that, time.parse gave nil: 'soon' is no time like 2006-01-02T15:04:05Z or 2006-01-02"},
+		{`local v, why = json.decode("{") return v.x`, outgoing.Response{}, "attempt to index local 'v' (a nil value)"}, // the script has the reason
+		{`local v = json.decode("{") return {} .. ""`, outgoing.Response{}, "attempt to concatenate a table value"},
+	} {
+		f := newFake()
+		fetched(t, f, c.answer)
+		if _, err := get(t, f, c.body); err == nil || err.Message != "script.lua:1: "+c.want {
+			t.Errorf("%s\n got %v\nwant %s", c.body, err, c.want)
+		}
+	}
+
+	vm := load(t, `function GET() return { json.decode("{") == nil } end function told(answer) return answer.id.x end`)
+	answer(t, vm, newFake(), request("GET"))
+	r := request("JOB")
+	r.Call.Job, r.Call.Body = &host.Job{Run: "told", Answer: true}, []byte(`{"url": "https://pay.example", "error": "refused"}`)
+	_, err := vm.Call(t.Context(), newFake(), r)
+	if want := "attempt to index field 'id' (a nil value). Before that, a request got no answer: refused"; errs.From(err).Message != "script.lua:1: "+want {
+		t.Errorf("the answer for a job: %v", err)
+	}
+
+	const missing = "env.get gave nil: the station gives its scripts no variable 'KEY': env does not list it, or it is not set"
+	for source, want := range map[string]string{
+		`local key = env.get("KEY") function GET() return "Bearer " .. key end`:   "attempt to concatenate upvalue 'key' (a nil value). While the script loaded, " + missing,
+		`local key = env.get("KEY") function GET(request) return request.a.b end`: "attempt to index field 'a' (a nil value)",
+	} {
+		if _, err := callSource(t, newFake(), source); err == nil || err.Message != "script.lua:1: "+want {
+			t.Errorf("%s\n got %v\nwant %s", source, err, want)
+		}
+	}
+
+	vm = load(t, `function GET() return { json.decode("{") == nil } end function POST(request) return request.a.b end`)
+	answer(t, vm, newFake(), request("GET"))
+	if _, err := vm.Call(t.Context(), newFake(), request("POST")); errs.From(err).Message != "script.lua:1: attempt to index field 'a' (a nil value)" {
+		t.Errorf("another call: %v", err)
+	}
+}
+
+// TestLateLocals: who knows other languages calls a function that is declared further down.
+func TestLateLocals(t *testing.T) {
+	const late = ". Line 3 declares a local of this name: move it up, since only what stands below it sees it"
+	for source, want := range map[string]string{
+		"function GET() return page() end\n\nlocal function page() end":        "script.lua:1: attempt to call global 'page' (a nil value)" + late,
+		"function GET() return shop.name end\n\nlocal shop = { name = 'Tea' }": "script.lua:1: attempt to index global 'shop' (a nil value)" + late,
+		"function GET() return page() end\nfunction a()\nlocal page = 1 end":   "script.lua:1: attempt to call global 'page' (a nil value)",
+		"do local page end\nfunction GET()\nreturn page() end":                 "script.lua:3: attempt to call global 'page' (a nil value)",
+	} {
+		if _, err := callSource(t, newFake(), source); err == nil || err.Message != want {
+			t.Errorf("%s\n got %v\nwant %s", source, err, want)
 		}
 	}
 }

@@ -145,5 +145,6 @@ func (s server) deliver(ctx context.Context, m *Mail, from, id string) error {
 	if refusal, ok := errors.AsType[*gomail.SendError](err); ok && refusal.ErrorCode() >= 500 {
 		kind, what = errs.Invalid, "refuses"
 	}
-	return errs.New(kind, "", "The mail server %s %s the mail: %s", s.host, what, s.hide(err.Error()))
+	why, _, _ := strings.Cut(err.Error(), ", affected message ID: ") // which is the library's, and helps nobody
+	return errs.New(kind, "", "The mail server %s %s the mail: %s", s.host, what, s.hide(strings.TrimPrefix(why, "send failed: ")))
 }

@@ -315,7 +315,7 @@ func TestMailAgain(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, kind := range []errs.Kind{errs.Invalid, errs.Unavailable, errs.Unavailable} {
-		if err := s.deliver(t.Context(), &hello, "shop@example.com", "1"); !errs.Is(err, kind) || !strings.Contains(err.Error(), "Not now") {
+		if err := s.deliver(t.Context(), &hello, "shop@example.com", "1"); !errs.Is(err, kind) || !strings.HasSuffix(err.Error(), `Not now", affected recipient(s): <ann@example.org>`) {
 			t.Errorf("got %v; want the kind %v", err, kind)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/dispatch"
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/jobs"
 	"github.com/dbbasic/station/sdk/errs"
@@ -114,17 +115,18 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, wa
 	if !s.Here(object) {
 		return away
 	}
-	job := host.Job{Key: j.Key(), ID: j.RunKey(), Name: j.Name, Run: j.Run, Due: j.Due, Attempt: j.Attempt(), Answer: j.Answer != nil, Waits: waits}
 	now := s.runs.begin(object, &j, id.NewRequest(), false)
-	err := s.call(ctx, object, j.Argument(), &job, now.RequestID)
-	defer func() { s.runs.end(now, job.Began && !lacks(err), err) }() // once it is stored what becomes of the job
+	c := dispatch.JobCall(object, now.RequestID, &j, waits)
+	job := c.Job
+	err := s.call(ctx, c)
+	defer func() { s.runs.end(now, !dispatch.JobWaits(job, err), err) }() // once it is stored what becomes of the job
 	switch {
 	case err == nil:
 		return done
 	case !job.Began:
 		s.Log.Debug("jobs wait", "object", object, "job", j.Name, "error", err)
 		return stuck
-	case lacks(err):
+	case dispatch.JobWaits(job, err):
 		s.Log.Debug("a job waits", "object", object, "job", j.Name, "error", err)
 		return later
 	}
@@ -139,8 +141,8 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, wa
 }
 
 // call calls the function of a job. If ctx ends, a call that has begun goes on.
-func (s *Scheduler) call(ctx context.Context, object id.Object, payload []byte, job *host.Job, requestID string) error {
-	if err := s.notes.begin(object, job.Key); err != nil {
+func (s *Scheduler) call(ctx context.Context, c host.Call) error {
+	if err := s.notes.begin(c.Object, c.Job.Key); err != nil {
 		return errs.Wrap(errs.Unavailable, "scheduler", err, "The station cannot note that the job runs.")
 	}
 	s.begun <- struct{}{}
@@ -149,12 +151,10 @@ func (s *Scheduler) call(ctx context.Context, object id.Object, payload []byte, 
 	defer time.AfterFunc(newFor, old).Stop()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	_, err := s.Dispatch.Invoke(ctx, host.Call{
-		Object: object, Method: host.JobMethod, RequestID: requestID, Body: payload, Job: job,
-		Deadline: time.Now().Add(s.Dispatch.Limits.MaxTime), // waiting included: the script has the time of a call
-	})
-	if failed := s.notes.end(object, job.Key); failed != nil {
-		s.Log.Warn("the station cannot note that a job has ended", "object", object, "job", job.Name, "error", failed)
+	c.Deadline = time.Now().Add(s.Dispatch.Limits.MaxTime) // waiting included: the script has the time of a call
+	_, err := s.Dispatch.Invoke(ctx, c)
+	if failed := s.notes.end(c.Object, c.Job.Key); failed != nil {
+		s.Log.Warn("the station cannot note that a job has ended", "object", c.Object, "job", c.Job.Name, "error", failed)
 	}
 	return err
 }
@@ -173,13 +173,4 @@ func (s *Scheduler) interrupted(ctx context.Context, object id.Object, key strin
 		return stuck
 	}
 	return done
-}
-
-// lacks reports an error that is no fault of the job: the station could not run it, or does not know what became of it.
-func lacks(err error) bool {
-	switch errs.KindOf(err) {
-	case errs.Busy, errs.Unavailable, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:
-		return true
-	}
-	return false
 }

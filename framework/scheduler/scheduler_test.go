@@ -131,7 +131,7 @@ func (r *run) add(object id.Object, after time.Duration, function, name string) 
 // done gives how often each job of an object has changed it.
 func (r *run) done(object id.Object) string {
 	r.t.Helper()
-	state, _, err := r.dispatch.State(r.t.Context(), storage.StateQuery{Object: object})
+	state, _, err := r.dispatch.State(r.t.Context(), host.StateQuery{Object: object})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -147,6 +147,7 @@ type program struct{ *run }
 
 func (p program) NewVM(func()) (dispatch.VM, error) { return p, nil }
 func (program) HasSchedules() bool                  { return false }
+func (program) Recorded() bool                      { return true }
 func (program) Schedules() ([]jobs.Schedule, error) { return nil, nil }
 func (program) Size() int                           { return 1 }
 func (program) Spent() bool                         { return false }

@@ -26,6 +26,7 @@ import (
 type script struct{ *luahost.Program }
 
 func (script) HasSchedules() bool { return false }
+func (script) Recorded() bool     { return true }
 
 func (s script) NewVM(pass func()) (dispatch.VM, error) {
 	return s.Program.NewVM(luahost.DefaultLimits(), pass)

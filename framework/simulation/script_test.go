@@ -61,4 +61,5 @@ func (program) Call(ctx context.Context, o luahost.Object, r luahost.Request) (h
 }
 
 func (program) HasSchedules() bool                  { return false }
+func (program) Recorded() bool                      { return true }
 func (program) Schedules() ([]jobs.Schedule, error) { return nil, nil }

@@ -72,9 +72,6 @@ type pager struct {
 
 func (p *pager) run() (storage.LogsPage, error) {
 	from, to, err := p.bounds()
-	if err == nil && p.q.Places {
-		p.page.End, err = p.endOfLog()
-	}
 	for i := from.file; err == nil && p.page.Next == "" && i <= to.file; i++ {
 		p.file = i
 		if !p.q.Oldest {
@@ -169,30 +166,11 @@ func (p *pager) prefix(oldest bool) string {
 	if oldest {
 		d = "o"
 	}
-	return d + strconv.FormatUint(max(1, p.v.Incarnation), 10) + "." // of an object without a commit the first life is to come
+	return d + strconv.FormatUint(p.v.Incarnation, 10) + "."
 }
-
-// beginningOfLog stands in the cursor of a log that has no file with an entry yet.
-const beginningOfLog = "0"
 
 func (p *pager) cursorAt(oldest bool, at place) string {
 	return p.prefix(oldest) + p.v.name(at.file).String() + "." + strconv.FormatInt(at.at, 10)
-}
-
-// endOfLog gives the cursor of what will come.
-func (p *pager) endOfLog() (string, error) {
-	end := p.v.end()
-	if p.v.active == (logfile.Name{}) { // the next entry begins a file, whose name is not known yet
-		if end.file == 0 {
-			return p.prefix(true) + beginningOfLog, nil
-		}
-		f, err := p.v.open(end.file - 1)
-		if err != nil {
-			return "", err
-		}
-		end = place{end.file - 1, f.size}
-	}
-	return p.cursorAt(true, end), nil
 }
 
 // cursor reads the query's cursor: the name of a file, and an offset in it
@@ -201,9 +179,6 @@ func (p *pager) endOfLog() (string, error) {
 // of the log is newer.
 func (p *pager) cursor() (place, error) {
 	rest, ok := strings.CutPrefix(p.q.Cursor, p.prefix(p.q.Oldest))
-	if ok && p.q.Oldest && rest == beginningOfLog {
-		return place{}, nil
-	}
 	file, digits, dot := strings.Cut(rest, ".")
 	name, named := logfile.ParseCursor(file)
 	at, err := strconv.ParseInt(digits, 10, 64)

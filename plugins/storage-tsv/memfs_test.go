@@ -166,6 +166,22 @@ func (m *memFS) ReadDir(name string) ([]string, error) {
 	return slices.Sorted(maps.Keys(n.names)), nil
 }
 
+func (m *memFS) DirSize(name string) (size int64, err error) {
+	names, err := m.ReadDir(name)
+	for _, n := range names {
+		f, err := m.Open(name+"/"+n, vfs.Read)
+		if err != nil {
+			return 0, err
+		}
+		n, err := f.Size()
+		if err != nil {
+			return 0, err
+		}
+		size += n
+	}
+	return size, err
+}
+
 func (m *memFS) SyncDir(name string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

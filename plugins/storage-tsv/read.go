@@ -43,6 +43,49 @@ func (s *Store) Objects(_ context.Context, q storage.ObjectsQuery) ([]storage.Ob
 	return list, nil
 }
 
+// Sizes implements storage.Storage.
+func (s *Store) Sizes(ctx context.Context, names []id.Object) ([]int64, error) {
+	if len(names) > storage.MaxPage {
+		return nil, storage.CheckLimit(len(names))
+	}
+	sizes := make([]int64, len(names))
+	for i, name := range names {
+		var err error
+		sizes[i], err = reading(s, "storage.Sizes", name, nil, func(o *object) (int64, error) {
+			if err := ctx.Err(); err != nil {
+				return 0, err
+			}
+			return s.size(o)
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return sizes, nil
+}
+
+// size adds up an object's files, and what they do not hold yet.
+func (s *Store) size(o *object) (size int64, err error) {
+	o.files.Lock()
+	defer o.files.Unlock()
+	for _, c := range o.look().pending {
+		for i := range c.state {
+			size += int64(len(c.state[i].Key) + len(c.state[i].Value))
+		}
+		if size += int64(len(c.log)); c.version != nil {
+			size += int64(len(c.version.Text))
+		}
+	}
+	for k := range allKinds {
+		n, err := s.fs.DirSize(k.dir(o.id))
+		if err := vfs.UnlessMissing(err); err != nil {
+			return 0, err
+		}
+		size += n
+	}
+	return size, nil
+}
+
 // object gives an object, or for a name that there is none of one without a commit.
 func (s *Store) object(name id.Object) *object {
 	if o := s.objects.get(name); o != nil {

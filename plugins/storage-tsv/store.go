@@ -341,7 +341,7 @@ var schema = plugin.Schema{
 	},
 	{
 		Name: "log_retention", Type: plugin.Duration, Default: "0",
-		Doc: "How long log entries are kept, such as 720h or 30d. 0 keeps them for ever.",
+		Doc: "How long log entries are kept at least, such as 720h or 30d, and at most an eighth longer. 0 keeps them for ever.",
 	},
 }
 

@@ -18,7 +18,7 @@ const (
 
 // logRequest writes the entry that call_log asks for, once the answer was handed to the
 // connection, whose buffer net/http empties behind it, or was broken off. Of the query
-// there is nothing: it may hold a token.
+// there is nothing, and the station says which path to show: both may hold a token.
 func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whole bool) {
 	request := ""
 	if ids := w.Header()["X-Request-Id"]; len(ids) > 0 {
@@ -27,7 +27,7 @@ func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whol
 	attrs := []slog.Attr{
 		slog.String("request_id", request),
 		slog.String("method", clip(r.Method, longestMethod)),
-		slog.String("path", clip(r.URL.Path, longestPath)),
+		slog.String("path", clip(shownPath(r, w), longestPath)),
 		slog.Int("status", w.status),
 		slog.Int64("bytes", w.bytes),
 		slog.Float64("duration_ms", float64(time.Since(began).Microseconds())/1000),
@@ -41,6 +41,17 @@ func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whol
 		attrs = append(attrs, slog.Bool("broken_off", true))
 	}
 	h.log.LogAttrs(context.Background(), slog.LevelInfo, "request", attrs...)
+}
+
+// shownPath gives the path of a request as the log may have it.
+func shownPath(r *http.Request, w *response) string {
+	switch {
+	case r.Pattern != "":
+		return r.Pattern
+	case w.status == 0 && r.URL.Path != "/" && !strings.HasPrefix(r.URL.Path, "/objects/"):
+		return "/…" // the client left before the station could say what is secret
+	}
+	return r.URL.Path
 }
 
 func clip(s string, n int) string {

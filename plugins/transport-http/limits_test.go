@@ -210,12 +210,18 @@ func TestProxiedConnection(t *testing.T) {
 	})
 }
 
-// TestCallLog: with call_log each request has one entry, which holds nothing of its query.
+// TestCallLog: with call_log each request has one entry, which holds nothing of its query, and no secret of its path.
 func TestCallLog(t *testing.T) {
 	var log strings.Builder
 	h := &handler{log: slog.New(slog.NewTextHandler(&log, nil)), stopping: t.Context(), counts: &counts{}}
 	h.station = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("X-Request-Id", "tour-1")
+		if strings.HasPrefix(r.URL.Path, "/reset/") {
+			r.Pattern = "/reset/…" // as the station says
+		}
+		if r.URL.Query().Has("none") {
+			panic(http.ErrAbortHandler)
+		}
 		w.WriteHeader(http.StatusCreated)
 		hello(w, r)
 		if r.URL.Query().Has("breaks") {
@@ -239,6 +245,8 @@ func TestCallLog(t *testing.T) {
 		"/objects/b@here?state=true":      `path=/objects/b@here status=201 bytes=5 duration_ms=[0-9.]+ object=b`,
 		"/objects/a?breaks&secret=secret": `path=/objects/a status=201 bytes=5 duration_ms=[0-9.]+ object=a broken_off=true`,
 		"/a%0Alevel=ERROR":                `path="/a\\nlevel=ERROR" status=201 bytes=5 duration_ms=[0-9.]+`,
+		"/reset/secret":                   `path=/reset/… status=201 bytes=5 duration_ms=[0-9.]+`,
+		"/login/ada/secret?none":          `path=/… status=0 bytes=0 duration_ms=[0-9.]+ broken_off=true`,
 		long:                              `path=` + long[:longestPath] + `… status=201 bytes=5 duration_ms=[0-9.]+`,
 	} {
 		ask("POST", target)

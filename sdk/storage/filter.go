@@ -74,8 +74,8 @@ func (f *LogFilter) Takes(e *Entry) bool {
 			return false
 		}
 	}
-	for _, v := range values {
-		found = found || f.contains([]byte(fieldText(v)))
+	for name, v := range values {
+		found = found || name != VersionField && f.contains([]byte(fieldText(v)))
 	}
 	return found
 }

@@ -37,6 +37,9 @@ type Transport interface {
 	// handlers of net/http do. The client must then see a failure, not a short answer. Ask does
 	// this for protocols that send answers whole.
 	//
+	// A path may have secrets, such as the token of a link. With the answer, the Pattern of the
+	// request is the path without them, for logs. It is empty if the path has none.
+	//
 	// The context of a request ends when its client goes away, and at the latest when DrainTime
 	// is over. station then gives up soon.
 	//

@@ -2,6 +2,7 @@ package client
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -71,6 +72,10 @@ func TestAnswers(t *testing.T) {
 
 // execute runs a command as the program does.
 func execute(t *testing.T, args []string, stdout, stderr io.Writer) int {
+	return executeIn(t.Context(), args, stdout, stderr)
+}
+
+func executeIn(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root := cli.Group("station", "", Commands(nil)...)
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.SetArgs(args)
@@ -78,7 +83,7 @@ func execute(t *testing.T, args []string, stdout, stderr io.Writer) int {
 	root.SetErr(stderr)
 	cli.Describe(root)
 	cli.CheckArgs(root)
-	err := root.ExecuteContext(t.Context())
+	err := root.ExecuteContext(ctx)
 	if err != nil {
 		cli.PrintError(stderr, err)
 	}

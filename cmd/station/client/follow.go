@@ -2,12 +2,12 @@ package client
 
 import (
 	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 
@@ -16,27 +16,43 @@ import (
 
 const (
 	followPause = time.Second // before a station is asked again that went away
-	maxEvent    = 1 << 20     // bytes of a line of a stream; an entry has up to 64 KiB, as JSON up to six times that
+	maxEvent    = 16 << 20    // bytes of a line of a stream
 )
 
+// follower prints log entries as they are written. The stream of changes has the new ones. The log has those from before, and
+// those that were written while the stream was broken off.
+type follower struct {
+	*call
+	out     *entries
+	log     string  // path of the log, with the filters
+	object  string  // whose log it is; empty for all
+	changes request // the stream, from where it was broken off
+	began   string  // the time of the station when the stream began; empty before
+}
+
 // follow prints a log as it is written, until the context ends, which is no error.
-func (c *call) follow(path string, out *entries) error {
-	r := request{path: path, header: http.Header{}}
-	switch since, limit := c.text("since"), c.limit(); {
+func (c *call) follow(path string, filters []string, out *entries) error {
+	switch {
 	case c.text("until") != "":
 		return cli.Usage("what is followed has no end: leave --until or -f out")
-	case since != "" && c.Flags().Changed("limit"):
+	case c.text("since") != "" && c.Flags().Changed("limit"):
 		return cli.Usage("with -f, --since says where to begin: leave --limit out")
-	case limit > 1000:
-		return cli.Usage("with -f at most 1000 entries are printed before those that come: use --since to begin earlier")
-	case since != "":
-	case limit == 0: // all of it
-		r.path += "&since=0"
-	default:
-		r.path += "&last=" + strconv.Itoa(limit)
+	}
+	if c.text("since") != "" {
+		if err := c.Flags().Set("limit", "0"); err != nil {
+			return err
+		}
+	}
+	out.seen = new(seen)
+	f := follower{call: c, out: out, log: query(path, filters...), changes: request{path: query("/changes", "logs", "true"), header: http.Header{}}}
+	f.changes.path = query(f.changes.path, filters...)
+	if path != allLogs {
+		f.object, _, _ = strings.Cut(strings.TrimPrefix(path, "/objects/"), "@")
+		f.log = query(f.log, "logs", "true")
+		f.changes.path = query(f.changes.path, "object", f.object)
 	}
 	for begun := false; ; {
-		heard, err := c.stream(r, out)
+		heard, err := f.stream()
 		begun = begun || heard
 		if c.Context().Err() != nil {
 			return nil //nolint:nilerr // an interrupt is the end that was asked for
@@ -59,9 +75,9 @@ func passing(err error) bool {
 	return cli.ExitCode(err) == cli.Unreachable
 }
 
-// stream prints entries until the stream ends, and has r begin behind them; heard says that the stream had begun.
-func (c *call) stream(r request, out *entries) (heard bool, err error) {
-	resp, err := c.open(r)
+// stream prints entries until the stream ends. The next one goes on behind them. heard says that this one had begun.
+func (f *follower) stream() (heard bool, err error) {
+	resp, err := f.open(f.changes)
 	if err != nil {
 		return false, err
 	}
@@ -78,26 +94,93 @@ func (c *call) stream(r request, out *entries) (heard bool, err error) {
 			return true, ended(event["data"])
 		}
 		if event["data"] != "" {
-			if err := out.print(json.RawMessage(event["data"])); err != nil {
+			if err := f.hear(event["data"]); err != nil {
 				return true, err
 			}
-		}
-		if event["id"] != "" {
-			r.header.Set("Last-Event-Id", event["id"])
+			f.changes.header.Set("Last-Event-Id", event["id"])
 		}
 		clear(event)
 	}
 	if err = lines.Err(); err == nil {
 		err = io.ErrUnexpectedEOF
 	}
-	return true, c.unreachable(err)
+	return true, f.unreachable(err)
 }
 
-// ended gives the error of an event that ends a stream: the object was deleted, or the station stops.
+// hear prints the entries of an event, and before them those that the stream lacks.
+func (f *follower) hear(data string) error {
+	var event struct {
+		Reset   bool
+		Since   string
+		Logs    []json.RawMessage
+		Objects []struct {
+			ID      string `json:"object_id"`
+			Deleted bool
+		}
+	}
+	if err := json.Unmarshal([]byte(data), &event); err != nil {
+		return f.noStation("%w", err)
+	}
+	if event.Reset {
+		if err := f.catchUp(event.Since); err != nil {
+			return err
+		}
+	}
+	for _, entry := range event.Logs {
+		if own, is := bytes.CutPrefix(entry, []byte(`{"object_id":"`+f.object+`",`)); is { // as in the log of one object
+			entry = append([]byte("{"), own...)
+		}
+		if err := f.out.print(entry); err != nil {
+			return err
+		}
+	}
+	for _, o := range event.Objects {
+		if o.Deleted && o.ID == f.object {
+			return cli.Exit(cli.NotFound, fmt.Errorf("the object %s is gone", cli.Visible(o.ID, "")))
+		}
+	}
+	return nil
+}
+
+// catchUp prints what the log has: at the beginning the entries that the flags ask for, later those since a time.
+func (f *follower) catchUp(since string) error {
+	if f.began != "" {
+		return f.logs(query(f.log, "since", max(since, f.began)), f.out)
+	}
+	path := f.log
+	if first := moment(f.text("since")); first != "" {
+		path = query(path, "since", first)
+	}
+	if err := f.logs(path, f.out); err != nil {
+		return err
+	}
+	f.began = since
+	return f.Flags().Set("limit", "0")
+}
+
+// ended gives the error of an event that ends a stream, such as that the station stops.
 func ended(data string) error {
 	e := &failure{}
 	if err := json.Unmarshal([]byte(data), e); err != nil {
 		return err
 	}
 	return cli.Exit(cli.NotFound, e)
+}
+
+// seen knows the last entries that were printed, so that none is printed twice.
+type seen struct{ before, now map[string]bool }
+
+// remembered is how many entries seen knows at least, once there were as many.
+const remembered = 100_000
+
+// add reports whether an entry is new.
+func (s *seen) add(entry string) bool {
+	if s.before[entry] || s.now[entry] {
+		return false
+	}
+	if s.now == nil || len(s.now) == remembered {
+		s.before, s.now = s.now, map[string]bool{}
+	}
+	s.now[entry] = true
+	return true
 }

@@ -89,26 +89,38 @@ func encoded(v any) json.RawMessage {
 	return bytes.TrimSpace(b.Bytes())
 }
 
-// list prints a list: as JSON what the station answers. Its columns are members of the elements, or
-// NAME=MEMBER.
-func (c *call) list(path, name, columns string) error {
-	var last json.RawMessage
-	var all []json.RawMessage
+// whole gives all pages of a list as one: the last answer, with the elements of all.
+func (c *call) whole(path, name string) (all page, err error) {
 	pages := 0
 	for p, err := range c.pages(path, name) {
 		if err != nil {
-			return err
+			return all, err
 		}
-		last, all, pages = p.answer, append(all, p.rows...), pages+1
+		all, pages = page{p.answer, append(all.rows, p.rows...)}, pages+1
 	}
+	if pages > 1 {
+		var answer object
+		_ = json.Unmarshal(all.answer, &answer) // page has read it before
+		answer[name], answer["count"] = encoded(all.rows), encoded(len(all.rows))
+		all.answer = encoded(answer)
+	}
+	return all, nil
+}
+
+// list prints a list.
+func (c *call) list(path, name, columns string) error {
+	all, err := c.whole(path, name)
+	if err != nil {
+		return err
+	}
+	return c.printList(all, columns)
+}
+
+// printList prints a list: as JSON what the station answers. Its columns are members of the elements, or
+// NAME=MEMBER.
+func (c *call) printList(all page, columns string) error {
 	if c.text("output") == cli.JSON {
-		if pages > 1 { // they are printed as one: the last one, with the elements of all
-			var answer object
-			_ = json.Unmarshal(last, &answer) // page has read it before
-			answer[name], answer["count"] = encoded(all), encoded(len(all))
-			last = encoded(answer)
-		}
-		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(last, '\n')))
+		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(all.answer, '\n')))
 	}
 	head := strings.Fields(columns)
 	from := slices.Clone(head)
@@ -118,7 +130,7 @@ func (c *call) list(path, name, columns string) error {
 		}
 	}
 	r := cli.NewRows(c.Command, head...)
-	for _, raw := range all {
+	for _, raw := range all.rows {
 		var row object
 		if err := json.Unmarshal(raw, &row); err != nil {
 			return c.noStation("%w", err)

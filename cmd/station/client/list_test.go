@@ -110,3 +110,14 @@ func TestLong(t *testing.T) {
 		}
 	}
 }
+
+// TestWord: people read the values of fields as they are, also those that the station logs itself, whose JSON is fit for HTML.
+func TestWord(t *testing.T) {
+	for value, want := range map[string]string{
+		`"one"`: "one", `""`: `""`, `"two words"`: `"two words"`, `"to \u003cann@example.com\u003e \u0026 all"`: `"to <ann@example.com> & all"`, `{"a":1}`: `{"a":1}`,
+	} {
+		if got := word(json.RawMessage(value)); got != want {
+			t.Errorf("%s is shown as %s, want %s", value, got, want)
+		}
+	}
+}

@@ -25,15 +25,13 @@ func printLogs(c *call) (err error) {
 		args = args[1:]
 	}
 	var filters []string
-	for flag, parameter := range map[string]string{"level": "level", "query": "q", "since": "since", "until": "until"} {
-		value := c.text(flag)
-		if flag == "since" || flag == "until" {
-			value = moment(value)
-		}
+	add := func(parameter, value string) {
 		if value != "" {
 			filters = append(filters, parameter, value)
 		}
 	}
+	add("level", c.text("level"))
+	add("q", c.text("query"))
 	for _, arg := range args {
 		f, err := parseField(arg, "no FIELD=VALUE")
 		if err != nil {
@@ -46,8 +44,10 @@ func printLogs(c *call) (err error) {
 	}
 	out := newEntries(c, path == allLogs)
 	if c.is("follow") {
-		return c.follow(query(path, append([]string{"tail", "true"}, filters...)...), out)
+		return c.follow(path, filters, out)
 	}
+	add("since", moment(c.text("since")))
+	add("until", moment(c.text("until")))
 	if path != allLogs {
 		filters = append(filters, "logs", "true")
 	}
@@ -97,6 +97,7 @@ type entries struct {
 	*call
 	columns []string  // the members that the station gives; the others are fields of the script
 	rows    *cli.Rows // nil unless they are tab-separated values
+	seen    *seen     // entries that are not printed again; nil to print all
 	cli.Paint
 }
 
@@ -124,6 +125,18 @@ func (p *entries) printAll(list []json.RawMessage) error {
 }
 
 func (p *entries) print(raw json.RawMessage) error {
+	if p.seen != nil {
+		var e struct {
+			Object string `json:"object_id"`
+			ID     string `json:"entry_id"`
+		}
+		if err := json.Unmarshal(raw, &e); err != nil {
+			return p.noStation("%w", err)
+		}
+		if !p.seen.add(e.Object + " " + e.ID) {
+			return nil
+		}
+	}
 	if p.text("output") == cli.JSON {
 		return cli.PrintText(p.OutOrStdout(), bytes.NewReader(append(raw, '\n')))
 	}
@@ -157,8 +170,11 @@ func (p *entries) print(raw json.RawMessage) error {
 // word gives a value of a field: a text of one word without its quotes, all others as JSON.
 func word(value json.RawMessage) string {
 	var s string
-	if json.Unmarshal(value, &s) != nil || s == "" || strings.ContainsAny(s, " \t\n\"") {
+	switch {
+	case json.Unmarshal(value, &s) != nil:
 		return string(value)
+	case s == "", strings.ContainsAny(s, " \t\n\""):
+		return string(encoded(s))
 	}
 	return s
 }

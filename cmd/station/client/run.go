@@ -24,7 +24,7 @@ import (
 var callMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
 func runObject(c *call) error {
-	r, err := c.order()
+	r, err := c.order(request{path: c.object})
 	if err != nil {
 		return err
 	}
@@ -65,10 +65,10 @@ func parseField(arg, otherwise string) (field, error) {
 	return field{name: bare, text: text, value: json.RawMessage(text)}, nil
 }
 
-// order reads the arguments behind the object: what is sent to it. Fields are in the query, or in a
+// order reads the arguments behind the object: what is sent to it, at r unless they say where. Fields are in the query, or in a
 // body that may have them.
-func (c *call) order() (r request, err error) {
-	r = request{method: "GET", path: c.object}
+func (c *call) order(r request) (_ request, err error) {
+	r.method = "GET"
 	rest, hasData := c.args[1:], c.Flags().Changed("data")
 	named := len(rest) > 0 && slices.Contains(callMethods, strings.ToUpper(rest[0]))
 	if named {
@@ -136,7 +136,7 @@ func (f field) isRollback() bool {
 // of its own parameters. The others are asked for with curl.
 var commandsFor = map[string]string{
 	"source": "source", "versions": "versions", "version": "source --version", "diff": "diff", "state": "state ls", "files": "files ls", "file": "files get",
-	"logs": "logs", "tail": "logs -f", "export": "export", "import": "import", "object": "rm",
+	"logs": "logs", "export": "export", "import": "import", "object": "rm",
 }
 
 // addQuery adds fields to the path. At /objects/ID the station must not take one for its own.
@@ -218,13 +218,8 @@ func (c *call) writePart(form *multipart.Writer, f field) error {
 // printResult prints what an object answered. An error of the station is one here;
 // an error that the object answered is printed, and one too.
 func (c *call) printResult(resp *http.Response) error {
-	out := c.OutOrStdout()
 	if c.is("include") {
-		fmt.Fprintln(out, resp.Proto, cli.Visible(resp.Status, ""))
-		for _, name := range slices.Sorted(maps.Keys(resp.Header)) {
-			fmt.Fprintf(out, "%s: %s\n", name, cli.Visible(strings.Join(resp.Header[name], ", "), ""))
-		}
-		fmt.Fprintln(out)
+		c.printHead(resp)
 	}
 	if resp.StatusCode < 400 {
 		return c.printBody(resp, resp.Body)
@@ -239,6 +234,16 @@ func (c *call) printResult(resp *http.Response) error {
 		return c.refusal(resp, raw)
 	}
 	return cmp.Or(c.printBody(resp, bytes.NewReader(raw)), error(cli.Exit(cli.Refused, fmt.Errorf("the object answered %s", cli.Visible(resp.Status, "")))))
+}
+
+// printHead prints the status and the headers of an answer.
+func (c *call) printHead(resp *http.Response) {
+	out := c.OutOrStdout()
+	fmt.Fprintln(out, resp.Proto, cli.Visible(resp.Status, ""))
+	for _, name := range slices.Sorted(maps.Keys(resp.Header)) {
+		fmt.Fprintf(out, "%s: %s\n", name, cli.Visible(strings.Join(resp.Header[name], ", "), ""))
+	}
+	fmt.Fprintln(out)
 }
 
 // isFailure reports whether an answer is an error as the station writes them, and

@@ -64,6 +64,8 @@ func (f Fault) hint() string {
 	n := operandName(f.Proto, f.PC, 0)
 	isCall := f.instruction().Op == lua.OP_CALL || f.instruction().Op == lua.OP_TAILCALL
 	switch {
+	case n.kind == "global" && n.of != "":
+		return ". Line " + n.of + " declares a local of this name: move it up, since only what stands below it sees it"
 	case isCall && n.of != "":
 		return suggest(n.of + "." + n.text)
 	case isCall && n.kind == "method" && f.value(f.instruction().A+1).Type() == lua.LTString:

@@ -1,6 +1,7 @@
 package compile
 
 import (
+	"strconv"
 	"strings"
 
 	lua "github.com/yuin/gopher-lua"
@@ -20,7 +21,7 @@ import (
 type name struct {
 	kind string // global, local, upvalue, field, method, or empty
 	text string
-	of   string // the global that a field or method belongs to; may be empty
+	of   string // the global that a field or method belongs to; of a global, the line further down that declares a local of this name; may be empty
 }
 
 func (n name) String() string { return n.kind + "|" + n.of + "|" + n.text }
@@ -99,6 +100,17 @@ func (c *checker) kindOf(name string) string {
 		return "local"
 	}
 	return "upvalue"
+}
+
+// noteLate finds the globals that are meant to be locals, which are declared too late.
+func (c *checker) noteLate() {
+	for _, s := range c.sites {
+		for i, n := range s.names {
+			if line := c.outside[n.text]; n.kind == "global" && line > s.line {
+				s.names[i].of = strconv.Itoa(line)
+			}
+		}
+	}
 }
 
 // nameOperands gives the instructions of a function their lines and the names of their operands.

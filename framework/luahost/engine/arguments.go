@@ -6,6 +6,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/luahost/luavalue"
 )
 
@@ -66,6 +67,18 @@ func Return(L *lua.LState, results ...lua.LValue) int {
 	}
 	return len(results)
 }
+
+// Nothing gives nil and why, as functions do that found nothing. An error about a nil names the reason, see
+// explain, unless the code takes it itself.
+func Nothing(L *lua.LState, function, why string) int {
+	if inside(L).CurrentFrame.NRet < 2 {
+		Note(L, function+" gave nil: "+why)
+	}
+	return Return(L, lua.LNil, lua.LString(why))
+}
+
+// Note keeps what may be why the code finds a nil later in the call.
+func Note(L *lua.LState, text string) { Of(L).note = host.Clip(text, 512) }
 
 // Record makes a table with these fields, and charges for it.
 func Record(L *lua.LState, fields map[string]lua.LValue) *lua.LTable {

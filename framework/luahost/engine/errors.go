@@ -236,8 +236,20 @@ func explain(L *lua.LState, f *frameInside, object lua.LValue) lua.LValue {
 		return object
 	}
 	fault := compile.Fault{Proto: f.Fn.Proto, PC: f.Pc - 1, Registers: inside(L).Reg.Array[f.LocalBase:]}
-	return lua.LString(place + fault.Explain(string(text[len(place):])))
+	message := fault.Explain(string(text[len(place):]))
+	if vm := Of(L); foundNil.MatchString(message) {
+		if vm.loadNote != "" && lasting.MatchString(message) {
+			message += ". While the script loaded, " + vm.loadNote
+		} else if vm.note != "" {
+			message += ". Before that, " + vm.note
+		}
+	}
+	return lua.LString(place + message)
 }
+
+var lasting = regexp.MustCompile(`^attempt to (index|concatenate|perform arithmetic on) (upvalue|global) `) // which have their values since the load
+
+var foundNil = regexp.MustCompile(`^attempt to .*\b(nil value\)?|with nil|compare nil with .*)$`)
 
 // isCall reports whether a function of Lua waits for one that it called by name.
 func (f *frameInside) isCall() bool {

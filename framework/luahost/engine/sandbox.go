@@ -99,7 +99,10 @@ func (e *Environment) install(vm *VM) {
 }
 
 // Seal has assignments to globals raise an error from now on.
-func (vm *VM) Seal() { vm.front.Metatable.(*lua.LTable).RawSetString("__newindex", vm.env.sealed) }
+func (vm *VM) Seal() {
+	vm.front.Metatable.(*lua.LTable).RawSetString("__newindex", vm.env.sealed)
+	vm.loadNote = vm.note
+}
 
 func sealed(L *lua.LState) int {
 	L.RaiseError("global '%s' assigned after the load: what must last belongs in state, what need not is a `local`",

@@ -58,6 +58,8 @@ type VM struct {
 	coroutines int        // begun in the call and not finished
 	closeFrom  int        // register from which Protected closes upvalues
 	raised     lua.LValue // by the code itself, the last time
+	note       string     // see Note
+	loadNote   string     // that of before Seal
 	spent      bool       // see Spent
 }
 
@@ -85,7 +87,7 @@ func Of(L *lua.LState) *VM { return L.Context().(*VM) }
 // Begin starts a call, which may take until the first of deadlines at most; End must follow.
 // For yield see Request.Yield of package luahost; nil is none.
 func (vm *VM) Begin(ctx context.Context, yield func(), deadlines ...time.Time) {
-	vm.coroutines, vm.Random = 0, nil
+	vm.coroutines, vm.Random, vm.note = 0, nil, ""
 	vm.meter.begin(ctx, vm.limits, yield, deadlines)
 	vm.mem.counted, vm.mem.work = 0, 0
 }

@@ -22,7 +22,7 @@ func csvParse(L *lua.LState) int {
 	text, options := engine.String(L, 1), L.OptTable(2, L.CreateTable(0, 0))
 	onlyOptions(L, "csv.parse", options, "separator", "header")
 	refuse := func(format string, args ...any) int {
-		return engine.Return(L, lua.LNil, lua.LString(fmt.Sprintf(format, args...)))
+		return engine.Nothing(L, "csv.parse", fmt.Sprintf(format, args...))
 	}
 	engine.Charge(L, len(text)/16)
 	if !utf8.ValidString(text) {

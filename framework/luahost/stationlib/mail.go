@@ -34,7 +34,7 @@ func mailSend(L *lua.LState) int {
 		fields, wrong := json.Marshal(map[string]any{"error": err.Error(), "to": m.To, "subject": m.Subject})
 		engine.Check(L, wrong)
 		engine.Check(L, s.Object.Log(storage.Warning, "a mail was not sent", fields))
-		return engine.Return(L, lua.LNil, lua.LString(err.Error()))
+		return engine.Nothing(L, function, err.Error())
 	}
 	return s.stage(L, function, jobs.Job{Due: s.now(), Mail: &m}, options)
 }
@@ -48,9 +48,17 @@ func (s *Session) admits(L *lua.LState, m *outgoing.Mail) error {
 		return fmt.Errorf("text and html have more than %d bytes", s.Limits.Value)
 	}
 	if _, test := s.Object.(rehearsal); !test && s.Settings.Outgoing.SMTP == "" {
-		return errors.New("the station has no mail server: name one in the variable STATION_SMTP, or with smtp in station.hcl")
+		return s.unsent(errors.New("the station has no mail server: name one in the variable STATION_SMTP, or with smtp in station.hcl"))
 	}
-	return s.countMails(L, len(m.To))
+	return s.unsent(s.countMails(L, len(m.To)))
+}
+
+// unsent has the station tell people of a mail that was refused for another reason than what it holds: visitors write wrong addresses.
+func (s *Session) unsent(err error) error {
+	if err != nil {
+		s.Object.Unsent(err.Error())
+	}
+	return err
 }
 
 // sentKey is where an object keeps to how many people it has sent mails, by minutes since 1970.

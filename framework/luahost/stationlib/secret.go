@@ -18,7 +18,7 @@ func envSecret(L *lua.LState) int {
 	if of(L).Settings.Outgoing.Secrets[name] != "" {
 		return engine.Return(L, newSecret(L, outgoing.Text{{Secret: name}}))
 	}
-	return engine.Return(L, lua.LNil, lua.LString("the station has no secret '"+host.Clip(name, 64)+"': secrets does not list it, or it is not set"))
+	return engine.Nothing(L, "env.secret", "the station has no secret '"+host.Clip(name, 64)+"': secrets does not list it, or it is not set")
 }
 
 // newSecret gives a value for texts that stand one behind the other.

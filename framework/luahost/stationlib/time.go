@@ -201,5 +201,5 @@ func timeParse(L *lua.LState) int {
 	if t, ok := parseTime(s, zone); ok {
 		return engine.Return(L, lua.LNumber(Seconds(t)))
 	}
-	return engine.Return(L, lua.LNil, lua.LString("'"+host.Clip(s, 64)+"' is no time like 2006-01-02T15:04:05Z or 2006-01-02"))
+	return engine.Nothing(L, "time.parse", "'"+host.Clip(s, 64)+"' is no time like 2006-01-02T15:04:05Z or 2006-01-02")
 }

@@ -67,6 +67,18 @@ func (f *osFS) ReadDir(name string) ([]string, error) {
 	return names, errors.Join(err, d.Close())
 }
 
+func (f *osFS) DirSize(name string) (size int64, err error) {
+	d, err := f.root.Open(name)
+	if err != nil {
+		return 0, err
+	}
+	files, err := d.Readdir(-1)
+	for _, i := range files {
+		size += i.Size()
+	}
+	return size, errors.Join(err, d.Close())
+}
+
 func (f *osFS) SyncDir(name string) error {
 	if name == "." {
 		return unsynced(f.top.Sync())

@@ -27,6 +27,8 @@ type FS interface {
 	Mkdir(name string) error
 	// ReadDir gives the names in a directory, sorted.
 	ReadDir(name string) ([]string, error)
+	// DirSize gives the bytes of the files in a directory.
+	DirSize(name string) (int64, error)
 	// SyncDir opens a directory and syncs it. A failed fsync is a SyncError; any
 	// other error says that none was tried. "." is open already.
 	SyncDir(name string) error

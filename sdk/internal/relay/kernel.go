@@ -54,6 +54,7 @@ func (w *responseWriter) open() *http.Request {
 		target = &url.URL{Host: q.target}
 	}
 	r := noRequest.WithContext(w.call.Context)
+	w.opened = r
 	r.Method, r.URL, r.RequestURI, r.Host, r.Header, r.RemoteAddr = q.method, target, q.target, q.host, q.header, q.remote
 	r.Proto, r.ProtoMajor, r.ProtoMinor = "HTTP/1.1", 1, 1
 	r.Body, r.ContentLength = http.NoBody, q.length
@@ -71,11 +72,12 @@ type responseWriter struct {
 	kernel  *kernel
 	call    *shim.Call[request, response]
 	request *request
-	read    int        // bytes of the body that came with the frame
-	mu      sync.Mutex // a deadline may be set while another goroutine reads
-	upload  io.Reader  // of a body that has a stream, once somebody reads it
-	due     time.Time  // when reading the body must have ended; zero means any time
-	ended   bool       // the body was read to its end
+	opened  *http.Request // made of it
+	read    int           // bytes of the body that came with the frame
+	mu      sync.Mutex    // a deadline may be set while another goroutine reads
+	upload  io.Reader     // of a body that has a stream, once somebody reads it
+	due     time.Time     // when reading the body must have ended; zero means any time
+	ended   bool          // the body was read to its end
 
 	header http.Header
 	status int
@@ -214,7 +216,7 @@ func (w *responseWriter) more() error {
 	if w.rest != nil || w.failed != nil {
 		return w.failed
 	}
-	w.call.Reply(&response{status: w.status, header: w.header, more: true, unread: w.unread()}, nil)
+	w.call.Reply(&response{status: w.status, header: w.header, more: true, unread: w.unread(), path: w.opened.Pattern}, nil)
 	if w.failed = w.connect(w.call.Context); w.failed != nil {
 		return w.failed
 	}
@@ -264,9 +266,9 @@ func (w *responseWriter) close() {
 		_ = w.rest.Close() // the client is gone where it fails
 	case w.rest == nil && answered:
 		w.WriteHeader(http.StatusOK)
-		w.call.Reply(&response{status: w.status, header: w.header, body: w.body, unread: w.unread()}, nil)
+		w.call.Reply(&response{status: w.status, header: w.header, body: w.body, unread: w.unread(), path: w.opened.Pattern}, nil)
 	case w.rest == nil:
-		w.call.Reply(&response{unread: w.unread()}, nil)
+		w.call.Reply(&response{unread: w.unread(), path: w.opened.Pattern}, nil)
 	}
 	if w.request.upload && !w.sought {
 		_ = w.connect(context.Background()) // to close it: it is there, or will be at once

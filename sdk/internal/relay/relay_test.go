@@ -192,6 +192,29 @@ func TestBrokenAnswers(t *testing.T) {
 	}
 }
 
+// TestPathForLogs: whoever asked learns what to show of the path, however the answer comes.
+func TestPathForLogs(t *testing.T) {
+	for _, size := range sizes {
+		for _, breaks := range []bool{false, true} {
+			h := relay(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				r.Pattern = "/reset/…"
+				_, _ = w.Write(make([]byte, size)) // the client says what is missing
+				if breaks {
+					panic(http.ErrAbortHandler)
+				}
+			}))
+			r := httptest.NewRequest(http.MethodGet, "/reset/token", http.NoBody)
+			func() {
+				defer func() { _ = recover() }() // of an answer that breaks off
+				h.ServeHTTP(httptest.NewRecorder(), r)
+			}()
+			if r.Pattern != "/reset/…" {
+				t.Errorf("behind an answer of %d bytes that breaks off (%t) the path is %q", size, breaks, r.Pattern)
+			}
+		}
+	}
+}
+
 // An answer that breaks off does so at once, also where nobody has read the body.
 func TestBrokenAnswerToUnreadBody(t *testing.T) {
 	srv := relayed(t, func(w http.ResponseWriter, _ *http.Request) {

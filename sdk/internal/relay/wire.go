@@ -33,8 +33,9 @@ type response struct {
 	status int // 0 for one that broke off
 	header http.Header
 	body   []byte
-	more   bool // the stream brings the body, of which there is none here
-	unread bool // nobody has read the body of the request to its end
+	more   bool   // the stream brings the body, of which there is none here
+	unread bool   // nobody has read the body of the request to its end
+	path   string // of the request, as logs may have it; see transport.Transport
 }
 
 // exchange is how both look on the link.
@@ -166,13 +167,16 @@ func parseRequest(b []byte) (q request, err error) {
 	return q, r.Err()
 }
 
-func sizeOfResponse(a *response) int { return 5*perField + len(a.body) + sizeOfHeader(a.header) }
+func sizeOfResponse(a *response) int {
+	return 6*perField + len(a.body) + len(a.path) + sizeOfHeader(a.header)
+}
 
 func appendResponse(b []byte, a *response) ([]byte, error) {
 	b = shim.AppendText(b, fieldBody, a.body)
 	b = shim.AppendNumber(b, 4, uint64(a.status))
 	b = shim.AppendNumber(b, 5, bit(a.more))
 	b = shim.AppendNumber(b, 6, bit(a.unread))
+	b = shim.AppendText(b, 7, a.path)
 	return appendHeader(b, a.header), nil
 }
 
@@ -192,6 +196,8 @@ func parseResponse(b []byte) (a response, err error) {
 			a.more = r.Number() != 0
 		case 6:
 			a.unread = r.Number() != 0
+		case 7:
+			a.path = r.String()
 		default:
 			r.Skip()
 		}

@@ -75,6 +75,11 @@ func (c *Calls) Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.
 	return shim.Ask[[]storage.ObjectInfo](ctx, c.conn(), service, "Objects", q)
 }
 
+// Sizes implements storage.Storage.
+func (c *Calls) Sizes(ctx context.Context, objects []id.Object) ([]int64, error) {
+	return shim.Ask[[]int64](ctx, c.conn(), service, "Sizes", objects)
+}
+
 // Load implements storage.Storage.
 func (c *Calls) Load(ctx context.Context, object id.Object) (o storage.Object, err error) {
 	ctx, cancel := context.WithCancel(ctx)

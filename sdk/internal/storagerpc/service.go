@@ -33,6 +33,7 @@ var service = &grpc.ServiceDesc{
 	Methods: []grpc.MethodDesc{
 		shim.Handle("Boot", func(s storage.Storage, ctx context.Context, _ shim.Nothing) (storage.Boot, error) { return s.Boot(ctx) }),
 		shim.Handle("Objects", storage.Storage.Objects),
+		shim.Handle("Sizes", storage.Storage.Sizes),
 		shim.Handle("State", storage.Storage.State),
 		shim.Handle("Logs", storage.Storage.Logs),
 		shim.Handle("Versions", storage.Storage.Versions),

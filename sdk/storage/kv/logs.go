@@ -25,8 +25,7 @@ func (s *Store) Logs(_ context.Context, q storage.LogsQuery) (page storage.LogsP
 			return err
 		}
 		if rec == nil {
-			rec = &record{} // its first life is to come
-			rec.Incarnation = 1
+			rec = &record{}
 		}
 		p := &pager{s: s, r: r, q: q, rec: rec, filter: storage.NewLogFilter(&q), began: time.Now()}
 		page, err = p.run()
@@ -50,9 +49,6 @@ type pager struct {
 
 func (p *pager) run() (storage.LogsPage, error) {
 	from, to, err := p.bounds()
-	if err == nil && p.q.Places {
-		p.page.End = p.cursor(true, p.rec.entries)
-	}
 	if err != nil || from >= to {
 		return p.page, err
 	}

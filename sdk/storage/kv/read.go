@@ -31,6 +31,57 @@ func (s *Store) Objects(_ context.Context, q storage.ObjectsQuery) (list []stora
 	return list, err
 }
 
+// Sizes implements storage.Storage. What counts are the bytes of the rows, without what the database needs for itself.
+func (s *Store) Sizes(ctx context.Context, objects []id.Object) ([]int64, error) {
+	sizes := make([]int64, len(objects))
+	if len(objects) > storage.MaxPage {
+		return nil, storage.CheckLimit(len(objects))
+	}
+	for i, o := range objects {
+		err := s.view(func(r Reader) error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			rec, err := readRecord(r, o)
+			if err == nil && rec != nil {
+				sizes[i], err = s.size(r, rec)
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return sizes, nil
+}
+
+// size adds up the rows of an object. A log longer than a page is taken to be like its newest entries.
+func (s *Store) size(r Reader, rec *record) (size int64, err error) {
+	for _, row := range []byte{stateRow, versionRow, sourceRow, fileRow} {
+		from := rowKey(rec.space, row, "")
+		err := r.Range(from, after(from), false, func(k, v []byte) bool {
+			size += int64(len(k) + len(v))
+			if f, ok := parseFile(v); ok && row == fileRow {
+				size += f.Size
+			}
+			return true
+		})
+		if err != nil {
+			return 0, err
+		}
+	}
+	looked, log := 0, 0
+	from := rowKey(rec.space, entryRow, "")
+	err = r.Range(from, after(from), true, func(k, v []byte) bool {
+		looked, log = looked+1, log+len(k)+len(v)
+		return looked < storage.MaxPage
+	})
+	if looked > 0 {
+		size += int64(float64(log) / float64(looked) * float64(rec.entries))
+	}
+	return size, err
+}
+
 // Load implements storage.Storage.
 func (s *Store) Load(_ context.Context, object id.Object) (o storage.Object, err error) {
 	err = s.view(func(r Reader) error {

@@ -234,7 +234,7 @@ func (s *subject) logs(q storage.LogsQuery) storage.LogsPage {
 	if err != nil {
 		s.Fatalf("Logs %+v: %v", q, err)
 	}
-	for _, c := range append([]string{p.Next, p.End}, p.Cursors...) {
+	for _, c := range append([]string{p.Next}, p.Cursors...) {
 		if len(c) > storage.MaxCursor || strings.ContainsFunc(c, func(r rune) bool { return r <= ' ' || r > '~' }) {
 			s.Errorf("Logs %+v gives the cursor %q", q, c)
 		}

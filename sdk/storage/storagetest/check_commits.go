@@ -114,7 +114,7 @@ func checkIncarnations(s *subject) {
 	s.refused("an older position", s.make("a", 3, withPosition(4)), staleEpoch)
 	s.refused("no position after one", s.make("a", 3), staleEpoch)
 	s.refused("a new life whose sequence begins again", s.make("a", 1, withIncarnation(2)), outOfSequence)
-	late, place := s.upload("made before the new life"), s.logs(storage.LogsQuery{Object: "a", Limit: 1, Places: true}).End
+	late, place := s.upload("made before the new life"), s.logs(storage.LogsQuery{Object: "a", Limit: 1, Places: true}).Cursors[0]
 	s.must(s.make("a", 3, withIncarnation(2), withPosition(1))) // positions are those of one incarnation
 	s.same("in a new life")
 	s.refused("an older incarnation", s.make("a", 4, withPosition(9)), staleEpoch)

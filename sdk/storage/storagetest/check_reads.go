@@ -1,7 +1,9 @@
 package storagetest
 
 import (
+	"encoding/hex"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"time"
@@ -146,7 +148,7 @@ func checkLogQueries(s *subject) {
 		{20, "login", `{"user":"Zoë \"Q\"","tries":3,"name":"x"}`},
 		{5, "", `{"deep": {"a": [1, "Zoë"]}, "ok": true}`},
 		{20, "trUe \xfe", `{"user":"ann","n":42,"f":4.20}`},
-		{30, "plain", `{"u":"Ω\n","list":[1, {"x" : "y z"}],"empty":""}`},
+		{30, "plain", `{"u":"Ω\n","list":[1, {"x" : "y z"}],"empty":"","source_version":33}`},
 		{15, "", `{ "user" : "Ann", "n" : "42", "none": null, "\u0061\tb": false }`},
 		{40, "", `{"user":{},"n":420}`},
 	} {
@@ -189,7 +191,7 @@ func checkLogQueries(s *subject) {
 			{field("user", "ann"), []uint64{4}}, {field("user", "{}"), []uint64{7}}, {field("n", "42"), []uint64{4, 6}},
 			{field("n", "42", "user", "Ann"), []uint64{6}}, {field("n", "42", "user", "bob"), nil}, {field("f", "4.20"), []uint64{4}}, {field("f", "4.2"), nil},
 			{field("none", "null"), []uint64{6}}, {field("a\tb", "false"), []uint64{6}}, {field("list", `[1,{"x":"y z"}]`), []uint64{5}},
-			{field("empty", ""), []uint64{5}}, {field("missing", ""), nil},
+			{field("empty", ""), []uint64{5}}, {field("missing", ""), nil}, {field(storage.VersionField, "33"), []uint64{5}},
 		} {
 			back := slices.Clone(c.want)
 			slices.Reverse(back)
@@ -215,7 +217,6 @@ func (s *subject) places(q storage.LogsQuery, last uint64) {
 	for i, c := range p.Cursors {
 		s.equal(fmt.Sprintf("what is behind an entry of %+v", q), s.behind(q.Object, c), span(p.Entries[i].ID.Sequence+1, last))
 	}
-	s.equal(fmt.Sprintf("what is behind the end, by %+v", q), s.behind(q.Object, p.End), []uint64(nil))
 }
 
 // checkLogWhileAppending walks through a range of times in both directions, and reads what comes as a
@@ -228,9 +229,7 @@ func checkLogWhileAppending(s *subject) {
 		early.Time, late.Time = second(at), second(at-9)
 		s.must(s.make("a", n/2+1, withEntries(early, late)))
 	}
-	unborn := s.logs(storage.LogsQuery{Object: "a", Limit: 1, Places: true}).End
 	s.must(s.make("a", 1, withEntries()))
-	follower := s.logs(storage.LogsQuery{Object: "a", Limit: 1, Places: true}).End
 	for at := range 20 {
 		add(at + 1)
 	}
@@ -241,6 +240,7 @@ func checkLogWhileAppending(s *subject) {
 	}
 	got := make([][]uint64, len(walks))
 	var followed []uint64
+	follower := ""
 	for round := range 40 {
 		for i, q := range walks {
 			if round == 0 || q.Cursor != "" {
@@ -252,11 +252,8 @@ func checkLogWhileAppending(s *subject) {
 		p := s.logs(storage.LogsQuery{Object: "a", Oldest: true, Limit: 3, Cursor: follower, Places: true})
 		keep := min(1+round%3, len(p.Entries)) // the connection broke behind these
 		followed = append(followed, sequences(p.Entries[:keep])...)
-		switch {
-		case keep > 0:
+		if keep > 0 {
 			follower = p.Cursors[keep-1]
-		case p.Next == "":
-			follower = p.End
 		}
 		if round < 20 {
 			add(21 + round)
@@ -272,7 +269,6 @@ func checkLogWhileAppending(s *subject) {
 	s.equal("a range, downwards", got[1], span(9, 40))
 	s.equal("the whole log, downwards", got[2], span(1, 40))
 	s.equal("what a follower got", append(followed, s.behind("a", follower)...), span(1, n))
-	s.equal("what came since there was no object", s.behind("a", unborn), span(1, n))
 }
 
 // behind gives the entries that an Oldest query finds from a cursor on.
@@ -282,6 +278,46 @@ func (s *subject) behind(name id.Object, cursor string) []uint64 {
 		s.Fatalf("the log of %s gives no cursor", name)
 	}
 	return sequences(s.allLogs(storage.LogsQuery{Object: name, Oldest: true, Limit: 100, Cursor: cursor}))
+}
+
+// checkSizes: whatever an object has counts, in the moment in which it is stored and after opening again.
+func checkSizes(s *subject) {
+	const large = 256 << 10
+	random := make([]byte, large/2)                 // a store may compress
+	_, _ = rand.NewChaCha8([32]byte{}).Read(random) // never fails
+	text := hex.EncodeToString(random)
+	entries := make([]storage.Entry, 2*storage.MaxPage)
+	for i := range entries {
+		n := len(text) / len(entries)
+		entries[i] = entry(1, uint64(i+1))
+		entries[i].Message = text[i*n : (i+1)*n]
+	}
+	s.must(
+		s.make("a", 1, withFiles(s.put("f", s.upload(text)))), s.make("log", 1, withEntries(entries...)), s.make("small", 1),
+		s.make("state", 1, withState(s.set("k", `"`+text+`"`))), s.make("text", 1, withVersion(1, text)),
+	)
+	for range 2 {
+		objects := []id.Object{"text", "nobody", "small", "a", "state", "log"}
+		sizes, err := s.Sizes(s.ctx, objects)
+		if err != nil || len(sizes) != len(objects) {
+			s.Fatalf("Sizes of %d objects: %d, %v", len(objects), sizes, err)
+		}
+		for i, o := range objects {
+			least, most := int64(large/2), int64(8*large)
+			switch o {
+			case "nobody":
+				least, most = 0, 0
+			case "small":
+				least, most = 1, large/4
+			}
+			if sizes[i] < least || sizes[i] > most {
+				s.Errorf("Sizes: object %q takes %d bytes, want %d to %d", o, sizes[i], least, most)
+			}
+		}
+		s.reopen()
+	}
+	_, err := s.Sizes(s.ctx, make([]id.Object, storage.MaxPage+1))
+	s.kind("Sizes of more than a page", err, invalid)
 }
 
 // checkBadQueries asks for what is none, of an object that is there and of one that is not.

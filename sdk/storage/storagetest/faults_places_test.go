@@ -12,20 +12,6 @@ var placeFaults = []fault{
 	{"no cursors", "RoundTrip", func(s storage.Storage) storage.Storage {
 		return places{s, func(_ storage.LogsQuery, p *storage.LogsPage) { p.Cursors = nil }}
 	}},
-	{"the end of an empty log is none", "LogWhileAppending", func(s storage.Storage) storage.Storage {
-		return places{s, func(_ storage.LogsQuery, p *storage.LogsPage) {
-			if len(p.Entries) == 0 {
-				p.End = ""
-			}
-		}}
-	}},
-	{"the end of the page for that of the log", "LogQueries", func(s storage.Storage) storage.Storage {
-		return places{s, func(_ storage.LogsQuery, p *storage.LogsPage) {
-			if n := len(p.Cursors); n > 0 {
-				p.End = p.Cursors[n-1]
-			}
-		}}
-	}},
 	{"cursors before their entries", "LogQueries", func(s storage.Storage) storage.Storage {
 		return places{s, func(_ storage.LogsQuery, p *storage.LogsPage) {
 			for i := len(p.Cursors) - 1; i > 0; i-- {
@@ -36,7 +22,7 @@ var placeFaults = []fault{
 	{"cursors of the page's end", "LogWhileAppending", func(s storage.Storage) storage.Storage {
 		return places{s, func(_ storage.LogsQuery, p *storage.LogsPage) {
 			for i := range p.Cursors {
-				p.Cursors[i] = p.End
+				p.Cursors[i] = p.Cursors[len(p.Cursors)-1]
 			}
 		}}
 	}},
@@ -45,8 +31,8 @@ var placeFaults = []fault{
 	}},
 	{"cursors with a newline", "LogQueries", func(s storage.Storage) storage.Storage {
 		return places{s, func(_ storage.LogsQuery, p *storage.LogsPage) {
-			if p.End != "" {
-				p.End += "\n"
+			for i := range p.Cursors {
+				p.Cursors[i] += "\n"
 			}
 		}}
 	}},
@@ -77,7 +63,7 @@ func (f *forgetful) Logs(ctx context.Context, q storage.LogsQuery) (storage.Logs
 		return storage.LogsPage{}, errs.New(errs.Invalid, "bad_cursor", "Unknown.")
 	}
 	p, err := f.Storage.Logs(ctx, q)
-	for _, c := range append([]string{p.Next, p.End}, p.Cursors...) {
+	for _, c := range append([]string{p.Next}, p.Cursors...) {
 		f.given[c] = true
 	}
 	return p, err

@@ -74,6 +74,7 @@ var checks = []check{
 	{"ConcurrentReads", checkConcurrent},
 	{"CallerOwnsSlices", checkOwnership},
 	{"Lists", checkLists},
+	{"Sizes", checkSizes},
 	{"StateWhileCommitting", checkStateWhileCommitting},
 	{"LogQueries", checkLogQueries},
 	{"LogWhileAppending", checkLogWhileAppending},
@@ -194,6 +195,7 @@ func checkClosed(s *subject) {
 	_, state := s.State(s.ctx, storage.StateQuery{Object: "a", Limit: 1})
 	_, logs := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Limit: 1})
 	_, objects := s.Objects(s.ctx, storage.ObjectsQuery{Limit: 1})
+	_, sizes := s.Sizes(s.ctx, []id.Object{"a"})
 	_, export := s.Export(s.ctx, "a")
 	_, imported := s.Import(s.ctx, "b", strings.NewReader(""))
 	_, versions := s.Versions(s.ctx, storage.VersionsQuery{Object: "a", Limit: 1})
@@ -203,7 +205,7 @@ func checkClosed(s *subject) {
 	_, files := s.Files(s.ctx, storage.FilesQuery{Object: "a", Limit: 1})
 	_, _, file := s.ReadFile(s.ctx, "a", "f", 0)
 	for what, err := range map[string]error{
-		"Commit": results[0], "the second commit": results[1], "Boot": boot, "Load": load, "State": state, "Logs": logs, "Objects": objects,
+		"Commit": results[0], "the second commit": results[1], "Boot": boot, "Load": load, "State": state, "Logs": logs, "Objects": objects, "Sizes": sizes,
 		"Export": export, "Import": imported, "Versions": versions, "Version": version, "WriteFile": write, "ReadUpload": upload,
 		"DropUpload": s.DropUpload(s.ctx, "a", "1-1"), "Files": files, "ReadFile": file,
 	} {

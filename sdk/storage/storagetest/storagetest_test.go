@@ -159,6 +159,7 @@ func TestPlantedFaults(t *testing.T) {
 		{"one field filter for all", "LogQueries", func(s storage.Storage) storage.Storage { return oneField{s} }},
 		{"unbounded queries", "BadQueries", func(s storage.Storage) storage.Storage { return unbounded{s} }},
 		{"times on the first page alone", "LogWhileAppending", func(s storage.Storage) storage.Storage { return firstPageTimes{s} }},
+		{"sizes in the order of the ids", "Sizes", func(s storage.Storage) storage.Storage { return sortedSizes{s} }},
 		{"answers when closed", "Closed", func(s storage.Storage) storage.Storage { return neverClosed{s} }},
 	}...), 5) {
 		t.Run(f.fault, func(t *testing.T) {
@@ -245,6 +246,13 @@ func (f halfCommit) Commit(ctx context.Context, list []storage.Commit) []error {
 		list[i].Entries = list[i].Entries[:len(list[i].Entries)/2]
 	}
 	return f.Storage.Commit(ctx, list)
+}
+
+// sortedSizes gives sizes in another order than it was asked.
+type sortedSizes struct{ storage.Storage }
+
+func (f sortedSizes) Sizes(ctx context.Context, objects []id.Object) ([]int64, error) {
+	return f.Storage.Sizes(ctx, slices.Sorted(slices.Values(objects)))
 }
 
 type wrongOrder struct{ storage.Storage }

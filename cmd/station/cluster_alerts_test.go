@@ -1,0 +1,57 @@
+package main_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/dbbasic/station/framework/tests"
+)
+
+// TestAlertOfCluster: any station says what is wrong with all. If one is gone, people hear of it once, though it was the one that tells.
+func TestAlertOfCluster(t *testing.T) {
+	tests.Long(t)
+	var mu sync.Mutex
+	var heard []string
+	chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		var message struct{ Text string }
+		if err := json.NewDecoder(r.Body).Decode(&message); err != nil {
+			t.Error(err)
+		}
+		mu.Lock()
+		defer mu.Unlock()
+		heard = append(heard, message.Text)
+	}))
+	defer chat.Close()
+	t.Setenv("STATION_ALERTS", chat.URL)
+	c := newCluster(t, 3)
+	says := func(at *member, what string) {
+		t.Helper()
+		until(t, at.id+" says that "+what, func() bool {
+			a := c.ask(http.MethodGet, at, "/health/summary", "")
+			return a.status == http.StatusOK && strings.Contains(strings.ToLower(a.body), what)
+		})
+	}
+	c.all[1].write(t, "shop.lua", `function GET() error("no price") end`)
+	until(t, "the shop fails", func() bool {
+		return c.ask(http.MethodGet, c.all[0], "/objects/shop", "").status == http.StatusInternalServerError
+	})
+	for _, m := range c.all {
+		says(m, "the object shop has errors")
+	}
+	c.ask(http.MethodDelete, c.all[0], "/objects/shop?object=true", "")
+
+	c.all[0].kill()
+	for _, m := range c.all[1:] {
+		says(m, "the station station1 does not answer")
+	}
+	until(t, "people hear of it", func() bool { mu.Lock(); defer mu.Unlock(); return len(heard) > 0 })
+	mu.Lock()
+	defer mu.Unlock()
+	if len(heard) != 1 || !strings.HasPrefix(heard[0], "station2: The station station1 does not answer.\n- The station station1 does not answer. Start it again") {
+		t.Errorf("people have heard %q", heard)
+	}
+}

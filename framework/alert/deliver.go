@@ -1,0 +1,110 @@
+package alert
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// pauses are those between the attempts to deliver a message.
+var pauses = []time.Duration{5 * time.Second, time.Minute, 5 * time.Minute}
+
+// deliver sends a message to all, and reports whether anybody has got it, as soon as that is known: others may take minutes, in which
+// something else turns bad. They get this message until there is a newer one. If nobody gets it, the next look makes a new one.
+func (a *Alerts) deliver(ctx context.Context, m *message) (got bool) {
+	if a.outdated != nil {
+		a.outdated()
+	}
+	ctx, a.outdated = context.WithCancel(ctx)
+	results := make(chan bool, len(a.To))
+	unique := id.NewRequest()
+	for _, to := range a.To {
+		a.sending.Go(func() { results <- a.insist(ctx, to, m, unique) })
+	}
+	for range a.To {
+		if <-results {
+			return true
+		}
+	}
+	return false
+}
+
+// insist sends a message until it is taken, a few times at most.
+func (a *Alerts) insist(ctx context.Context, to string, m *message, unique string) bool {
+	for i := 0; ; i++ {
+		again, err := a.send(ctx, to, m, unique)
+		switch {
+		case err == nil:
+			a.Log.Info("an alert was sent", "to", Hide(to), "alert", m.title)
+			return true
+		case ctx.Err() != nil:
+			return false
+		case !again || i == len(pauses):
+			a.Log.Error("an alert was not delivered", "to", Hide(to), "alert", m.title, "error", err)
+			return false
+		}
+		a.Log.Warn("an alert was not delivered yet; trying again", "to", Hide(to), "wait", pauses[i], "error", err)
+		select {
+		case <-ctx.Done():
+		case <-time.After(pauses[i]):
+		}
+	}
+}
+
+// send sends a message once. again says whether it may get through later.
+func (a *Alerts) send(ctx context.Context, to string, m *message, unique string) (again bool, err error) {
+	title := string(a.Station) + ": " + m.title
+	if !IsURL(to) {
+		err := a.Outgoing.Mail(ctx, &outgoing.Mail{To: []string{to}, Subject: title, Text: m.title + "\n\n" + m.text}, unique)
+		return !errs.Is(err, errs.Invalid), err
+	}
+	at, err := url.Parse(to)
+	if err != nil {
+		return false, errors.New("the URL cannot be read") // err shows it
+	}
+	port := cmp.Or(at.Port(), map[string]string{"http": "80", "https": "443"}[at.Scheme])
+	client, err := outgoing.New(outgoing.Settings{Allow: []string{net.JoinHostPort(at.Hostname(), port)}, Secrets: map[string]string{"alerts": to}})
+	if err != nil {
+		return false, err
+	}
+	defer client.Close()
+	// Slack, Mattermost and Google Chat take this field, and the last one no other.
+	body, err := json.Marshal(map[string]string{"text": strings.TrimSpace(title + "\n" + m.text)})
+	if err != nil {
+		return false, err
+	}
+	answer := client.Do(ctx, &outgoing.Request{
+		Method: http.MethodPost, URL: outgoing.Text{{Secret: "alerts"}}, Body: outgoing.Plain(string(body)),
+		Header: []outgoing.Field{{Name: "Content-Type", Value: outgoing.Plain("application/json")}},
+	})
+	if why := answer.Failure(); why != "" {
+		again, _ := answer.Again()
+		return again, errors.New(why)
+	}
+	return false, nil
+}
+
+// IsURL reports whether alerts to an address are HTTP requests, and not mails.
+func IsURL(to string) bool { return strings.Contains(to, "://") }
+
+// Hide gives an address without what is secret: whoever knows the URL of a webhook can write there.
+func Hide(to string) string {
+	if !IsURL(to) {
+		return to
+	}
+	at, err := url.Parse(to)
+	if err != nil {
+		return "(hidden)"
+	}
+	return at.Scheme + "://" + at.Host + "/(hidden)"
+}

@@ -1,0 +1,176 @@
+package api
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// changeable is an object that others change.
+const changeable = `
+function GET(r) for i = 1, r.times do log.info(r.from + i) end end
+function POST(r)
+  state.set(r.key, r.value or 1)
+  files.put("f.txt", "text", "text/plain")
+  schedule.after(1000, "later", {})
+  log.info("changed")
+end
+function DELETE(r) state.delete(r.key) files.delete("f.txt") end
+function later() end`
+
+// TestChangesOnTheWire: each event is an object of JSON with what has changed.
+func TestChangesOnTheWire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "a.lua", changeable)
+		changes := s.follow(t, "/changes?object=a,none&logs=true")
+		first, _ := changes.next()
+		var now struct {
+			Reset    bool
+			Stations []any
+			Figures  struct{ Objects []any }
+			Queued   map[string]int
+		}
+		must(t, json.Unmarshal([]byte(first.data), &now))
+		if !now.Reset || len(now.Stations) != 1 || now.Figures.Objects == nil || len(now.Queued) != 1 {
+			t.Errorf("the first event is %+v", first)
+		}
+		next := func(want string) {
+			t.Helper()
+			if got, _ := changes.next(); got.data != want || got.id == "" {
+				t.Errorf("got %+v\nwant %s", got, want)
+			}
+		}
+		s.do("POST", "/objects/a?key=k", "", "X-Request-Id: r")
+		next(`{"state":[{"object_id":"a","key":"k","value":1}],` +
+			`"files":[{"object_id":"a","name":"f.txt","size":4,"type":"text/plain","hash":"` + storage.Hash([]byte("text")) + `","time":"2000-01-01T00:00:00.000000Z"}],` +
+			`"logs":[{"object_id":"a","entry_id":"here.1.1","timestamp":"2000-01-01T00:00:00.000000Z","level":"INFO","message":"changed","request_id":"r","source_version":1}],"jobs":["a"]}`)
+		s.do("DELETE", "/objects/a?key=k", "")
+		next(`{"state":[{"object_id":"a","key":"k","deleted":true}],"files":[{"object_id":"a","name":"f.txt","deleted":true}]}`)
+		s.put("b", logs)
+		next(`{"objects":[{"object_id":"b","path":"b.lua","file":"b.lua","version":1,"home":"here"}]}`)
+		s.do("DELETE", "/objects/b?object=true", "")
+		next(`{"objects":[{"object_id":"b","deleted":true}]}`)
+		began := time.Now()
+		if got, _ := changes.next(); strings.Contains(got.data, "reset") || !strings.Contains(got.data, `"stations":[{`) || time.Since(began) > changesBeat {
+			t.Errorf("while nothing changes got %+v after %v", got, time.Since(began))
+		}
+		s.stop()
+		if got, _ := changes.next(); got.name != "end" || !strings.Contains(got.data, `"code":"stopping"`) {
+			t.Errorf("the end is %+v", got)
+		}
+	})
+}
+
+// TestClientsShareWhatChangesAllTheTime: a hundred clients cost as much as one where it takes long to see how all is.
+func TestClientsShareWhatChangesAllTheTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "a.lua", changeable)
+		calls := func() string {
+			event, _ := s.follow(t, "/changes").next()
+			_, after, _ := strings.Cut(event.data, `"figures":`)
+			return after
+		}
+		first := calls()
+		s.do("DELETE", "/objects/a?key=k", "")
+		if again := calls(); again != first {
+			t.Errorf("a client got\n%s\nand the next one\n%s", first, again)
+		}
+		time.Sleep(time.Second)
+		if later := calls(); !strings.Contains(later, `"calls":1,`) {
+			t.Errorf("a second later a client gets %s", later)
+		}
+	})
+}
+
+// TestChangesAreGathered: of an object that changes all the time a client hears five times a second.
+func TestChangesAreGathered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "a.lua", changeable)
+		changes := s.follow(t, "/changes?object=a")
+		changes.next()
+		go func() {
+			for i := range 200 {
+				s.do("POST", fmt.Sprintf("/objects/a?key=k&value=%d", i), "")
+				time.Sleep(10 * time.Millisecond)
+			}
+		}()
+		began, n := time.Now(), 0
+		for got := (event{}); !strings.Contains(got.data, `"199"`); n++ {
+			got, _ = changes.next()
+		}
+		if took := time.Since(began); n > 12 || took > 3*time.Second {
+			t.Errorf("%d events in %v", n, took)
+		}
+	})
+}
+
+// TestChangesOfASlowClient: who reads too slowly learns that he has missed something. The log has it since the time that he is told.
+func TestChangesOfASlowClient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const calls, times = 4, 4200 // more than are remembered
+		s := open(t, "a.lua", changeable)
+		changes := s.follow(t, "/changes?object=a&logs=true")
+		changes.next()
+		began := time.Now()
+		for i := range calls {
+			s.do("GET", fmt.Sprintf("/objects/a?times=%d&from=%d", times, i*times), "").want(t, 204, "")
+		}
+		for {
+			got, more := changes.next()
+			var c struct {
+				Reset bool
+				Since time.Time
+			}
+			if err := json.Unmarshal([]byte(got.data), &c); err != nil || !more {
+				t.Fatalf("got %+v", got)
+			}
+			if !c.Reset {
+				continue
+			}
+			if early := began.Sub(c.Since); early <= 0 || early > 2*time.Minute {
+				t.Errorf("he may have missed entries since %v before the first one that he has missed", early)
+			}
+			return
+		}
+	})
+}
+
+// TestChangesParameters: what a client names, and what is none.
+func TestChangesParameters(t *testing.T) {
+	s := open(t, "a.lua", logs)
+	for _, c := range []struct {
+		args args
+		id   string // of the header Last-Event-ID
+		want host.ChangesQuery
+	}{
+		{args{}, "", host.ChangesQuery{}},
+		{args{"object": "a,lib_b", "cursor": "c"}, "", host.ChangesQuery{Objects: []id.Object{"a", "lib_b"}, Cursor: "c"}},
+		{args{"cursor": "c"}, "header", host.ChangesQuery{Cursor: "header"}},
+		{args{"logs": "true", "level": "error", "q": "x", "request_id": "r", "cursor": "c"}, "", host.ChangesQuery{Cursor: "c", Logs: &storage.LogsQuery{
+			Levels: []storage.Level{storage.Error}, Text: "x", Fields: []storage.FieldFilter{{Name: "request_id", Value: "r"}}, Limit: storage.MaxPage,
+		}}},
+	} {
+		x := exchange{listener: s.Handler.(*listener), r: &http.Request{Header: http.Header{"Last-Event-Id": {c.id}}}}
+		got, err := x.changesQuery(c.args)
+		if diff := cmp.Diff(c.want, got); diff != "" || err != nil {
+			t.Errorf("%q gives %v (-want +got):\n%s", c.args, err, diff)
+		}
+	}
+	for query, code := range map[string]string{
+		"object=": "bad_object_id", "object=a,,b": "bad_object_id", "object=a" + strings.Repeat(",a", maxNamed): "bad_parameter",
+		"logs=a": "bad_parameter", "level=error": "bad_parameter", "q=x": "bad_parameter", "name=x": "bad_parameter", "logs=true&level=LOUD": "bad_parameter",
+		"logs=true&limit=1": "unknown_parameter", "logs=true&since=1": "unknown_parameter", "cursor=x": "bad_cursor", "cursor=here.1.2": "bad_cursor",
+	} {
+		s.do("GET", "/changes?"+query, "").wantError(t, 400, code)
+	}
+}

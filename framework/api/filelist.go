@@ -1,0 +1,98 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+func fileRow(f *storage.File) fields {
+	return fields{"name", f.Name, "size", f.Size, "type", f.Type, "hash", f.Hash, "time", f.Time}
+}
+
+// listed is a file or a group of files: then Name is what they begin with, Size the sum of theirs, and Time that of the newest.
+type listed struct {
+	storage.File
+	count int    // of the files in a group; 0 for a file
+	place string // in the list: rows are sorted by it
+}
+
+// files answers GET ?files=true. Its cursor is the place of the last file or group in base64.
+func (x *exchange) files(ctx context.Context, object id.Object, p args) (fields, error) {
+	if err := oneOf(p, "order", "name", "newest"); err != nil {
+		return nil, err
+	}
+	most, err := limit(p, math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	after, err := textCursor(p)
+	if err != nil {
+		return nil, err
+	}
+	q := storage.FilesQuery{Object: object, Prefix: p["prefix"]}
+	delimiter, newest := p["delimiter"], p["order"] == "newest"
+	if delimiter == "" && !newest && most < math.MaxInt {
+		q.After, q.Limit = after, most // no other file has to be read
+	}
+	all, more, err := x.host.Files(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	page := groupFiles(all, len(q.Prefix), delimiter)
+	for i := range page {
+		if page[i].place = page[i].Name; newest {
+			page[i].place = fmt.Sprintf("%016x%s", math.MaxInt64-page[i].Time.UnixMicro(), page[i].Name)
+		}
+	}
+	page = slices.DeleteFunc(page, func(f listed) bool { return f.place <= after })
+	slices.SortFunc(page, func(a, b listed) int { return cmp.Compare(a.place, b.place) })
+	if len(page) > most {
+		page, more = page[:most], true
+	}
+	files, groups, next := []fields{}, []fields{}, any(nil)
+	for i := range page {
+		if f := &page[i]; f.count > 0 {
+			groups = append(groups, fields{"prefix", f.Name, "count", f.count, "size", f.Size, "time", f.Time})
+		} else {
+			files = append(files, fileRow(&f.File))
+		}
+	}
+	if more {
+		next = cursorOf(page[len(page)-1].place)
+	}
+	answer := fields{"object_id", object, "files", files, "count", len(files)}
+	if delimiter != "" {
+		answer = append(answer, "groups", groups)
+	}
+	return append(answer, "next_cursor", next), nil
+}
+
+// groupFiles makes one row of files whose names are the same from a byte on up to the next delimiter. Files come sorted by name.
+func groupFiles(files []storage.File, from int, delimiter string) []listed {
+	rows := make([]listed, 0, len(files))
+	for _, f := range files {
+		i := strings.Index(f.Name[from:], delimiter)
+		if delimiter == "" || i < 0 {
+			rows = append(rows, listed{File: f})
+			continue
+		}
+		name := f.Name[:from+i+len(delimiter)]
+		if len(rows) == 0 || rows[len(rows)-1].Name != name {
+			rows = append(rows, listed{File: storage.File{Name: name}})
+		}
+		group := &rows[len(rows)-1]
+		group.count++
+		group.Size += f.Size
+		if f.Time.After(group.Time) {
+			group.Time = f.Time
+		}
+	}
+	return rows
+}

@@ -1,0 +1,80 @@
+package api
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+const (
+	maxStreams  = 256         // at once
+	streamPause = time.Second // before the kernel is asked again after it could not answer; what EventSource waits before it connects again
+)
+
+// passing are the errors after which the kernel answers again.
+var passing = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs.Unknown}
+
+// stream answers with events until the client or the station goes, or they end. Read waits for the next ones, and gives
+// what sends them.
+func (x *exchange) stream(ctx context.Context, read func(context.Context) (send func() error, err error)) error {
+	defer x.streams.Add(-1)
+	if x.streams.Add(1) > maxStreams {
+		return &errs.Error{Kind: errs.Busy, Message: "Too many clients follow changes; try again later.", RetryAfter: 5 * time.Second}
+	}
+	send, err := read(ctx)
+	if err != nil {
+		return err
+	}
+	header := x.w.Header()
+	header["Content-Type"] = []string{"text/event-stream"}
+	header["Cache-Control"] = []string{"no-store"}
+	header["X-Accel-Buffering"] = []string{"no"} // for a proxy that would collect events
+	x.begun = true
+	x.w.WriteHeader(http.StatusOK)
+	if x.r.Method == http.MethodHead {
+		return nil
+	}
+	x.event("retry: %d\n", streamPause.Milliseconds())
+	for out := http.NewResponseController(x.w); ; send, err = read(ctx) {
+		if err == nil {
+			err = send()
+		}
+		stops := x.stopped.Err() != nil
+		if stops {
+			err = errs.New(errs.Unavailable, "stopping", "The station is stopping; ask again with the id of the last event.")
+		}
+		switch e := errs.From(err); {
+		case !stops && ctx.Err() != nil: // the client is gone
+			return nil
+		case err == nil:
+		case !stops && slices.Contains(passing, e.Kind):
+			x.event(": waiting: %s\n\n", e.CodeOf())
+		default:
+			x.logFailure(e, e.HTTPStatus())
+			why, _ := textOf(fields{"status", "error", "error", e.Text(), "code", e.CodeOf()}) // it is text
+			x.event("event: end\ndata: %s\n", why)
+			_ = out.Flush() // the client may be gone
+			return nil
+		}
+		if out.Flush() != nil {
+			return nil
+		}
+		if err != nil {
+			pause(ctx, streamPause)
+		}
+	}
+}
+
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// event writes an event or a part of one. Whether the client is gone shows when it is flushed.
+func (x *exchange) event(format string, args ...any) { _, _ = fmt.Fprintf(x.w, format, args...) }

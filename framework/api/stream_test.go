@@ -1,0 +1,130 @@
+package api
+
+import (
+	"bufio"
+	"context"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+)
+
+// event is what a client makes of the lines up to an empty one.
+type event struct{ id, name, data, comment string }
+
+// streaming is a stream that somebody reads.
+type streaming struct {
+	t      *testing.T
+	lines  *bufio.Scanner
+	id     string // of the last event that had one, as EventSource keeps it
+	header http.Header
+}
+
+// pipe is a response that is read while it is written.
+type pipe struct {
+	*io.PipeWriter
+	header http.Header
+	begun  chan struct{}
+}
+
+func (p *pipe) Header() http.Header { return p.header }
+func (p *pipe) WriteHeader(int)     { close(p.begun) }
+func (*pipe) Flush()                {}
+
+func (s *station) follow(t *testing.T, target string) *streaming {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	r := httptest.NewRequestWithContext(ctx, http.MethodGet, "http://localhost"+target, nil)
+	out, in := io.Pipe()
+	w := &pipe{in, http.Header{}, make(chan struct{})}
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		s.ServeHTTP(w, r)
+		_ = in.Close()
+	})
+	<-w.begun
+	lines := bufio.NewScanner(out)
+	lines.Buffer(nil, 1<<20)
+	t.Cleanup(func() { cancel(); _ = out.Close(); serving.Wait() })
+	return &streaming{t: t, lines: lines, header: w.header}
+}
+
+// next gives the next event, also one without data; more is false at the end.
+func (s *streaming) next() (got event, more bool) {
+	for s.lines.Scan() {
+		name, value, _ := strings.Cut(s.lines.Text(), ":")
+		value = strings.TrimPrefix(value, " ")
+		switch name {
+		case "":
+			if s.lines.Text() == "" {
+				got.id = s.id
+				return got, true
+			}
+			got.comment = value
+		case "id":
+			s.id = value
+		case "event":
+			got.name = value
+		case "data":
+			got.data += value
+		}
+	}
+	return got, false
+}
+
+// logs is an object that logs what it is told.
+const logs = "function GET(r) log.info(r.m, { a = '<x>' }) end"
+
+// TestStreamOfAnotherSite: no page of another site holds the place of a stream, or could read one.
+func TestStreamOfAnotherSite(t *testing.T) {
+	s := open(t, "a.lua", logs)
+	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: http://evil.example", "Origin: null"} {
+		s.do("GET", "/changes", "", header).wantError(t, 403, "cross_origin")
+	}
+	for _, header := range []string{"Sec-Fetch-Site: same-origin", "Sec-Fetch-Site: none", "Origin: http://localhost", "X: y"} {
+		if got := s.do("HEAD", "/changes", "", header); got.StatusCode != 200 || got.Header.Get("Access-Control-Allow-Origin") != "" {
+			t.Errorf("with %s: %d %v", header, got.StatusCode, got.Header)
+		}
+	}
+}
+
+// TestStreamBounds: there are so many streams at once, and their events share the memory of large bodies.
+func TestStreamBounds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "a.lua", logs)
+		a := s.Handler.(*listener).shared
+		a.streams.Store(maxStreams)
+		got := s.do("HEAD", "/changes", "")
+		if got.wantError(t, 429, ""); got.Header.Get("Retry-After") != "5" {
+			t.Errorf("Retry-After is %q", got.Header.Get("Retry-After"))
+		}
+		a.streams.Store(maxStreams - 1)
+		if got := s.do("HEAD", "/changes", ""); got.StatusCode != 200 || a.streams.Load() != maxStreams-1 {
+			t.Errorf("the last stream got %d, and %d are counted after it", got.StatusCode, a.streams.Load())
+		}
+		changes := s.follow(t, "/changes?logs=true")
+		for name, want := range map[string]string{"Content-Type": "text/event-stream", "Cache-Control": "no-store", "X-Station-Id": "here",
+			"Access-Control-Allow-Origin": "", "Content-Length": ""} {
+			if got := changes.header.Get(name); got != want {
+				t.Errorf("%s: %q, want %q", name, got, want)
+			}
+		}
+		first, _ := changes.next()
+		before := a.memory.Swap(maxMemory - 500)
+		s.do("GET", "/objects/a?m="+strings.Repeat("x", 1000), "")
+		if got, _ := changes.next(); got != (event{id: first.id, comment: "waiting: busy"}) {
+			t.Errorf("without memory got %+v", got)
+		}
+		a.memory.Store(before)
+		later, _ := changes.next()
+		for later.comment != "" {
+			later, _ = changes.next()
+		}
+		if !strings.Contains(later.data, strings.Repeat("x", 1000)) {
+			t.Errorf("then got %.200v", later)
+		}
+	})
+}

@@ -1,0 +1,121 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+)
+
+// TestTriesEndWithTheirClients: nobody waits for the answer, but others wait for their turn.
+func TestTriesEndWithTheirClients(t *testing.T) {
+	s := open(t)
+	gone, cancel := context.WithCancel(t.Context())
+	cancel()
+	for target, body := range map[string]string{
+		"/try":                 `{"object_id": "a", "draft": {"code": "function GET() while true do end end"}}`,
+		"/objects/a?test=true": `{"code": "function test_all() while true do end end"}`,
+	} {
+		r := httptest.NewRequestWithContext(gone, http.MethodPost, "http://localhost"+target, strings.NewReader(body))
+		r.RemoteAddr = "127.0.0.1:9"
+		if a := s.send(r); strings.Contains(a.body, "_limit") {
+			t.Errorf("%s went on: %s", target, a.body)
+		}
+	}
+}
+
+// TestTryUploadWithDraft: a draft gets a file that the object would refuse, also one of a new object, and nothing of it stays.
+func TestTryUploadWithDraft(t *testing.T) {
+	s := open(t, "a.lua", `function GET() end`)
+	trial := func(object, code string) answer {
+		return s.do("POST", "/try", `{"object_id": "`+object+`", "method": "POST", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
+			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n", "draft": {"code": "`+code+`"}}`)
+	}
+	for _, object := range []string{"a", "new"} {
+		if a := trial(object, `function POST(request, call) return files.put('cat', call.files.cat).size end`); a.StatusCode != http.StatusOK || !strings.Contains(a.body, `"body":"4"`) || !strings.Contains(a.body, `"name":"cat"`) {
+			t.Errorf("a draft of %s that takes files: %d %s", object, a.StatusCode, a.body)
+		}
+	}
+	if a := trial("a", `function GET() end`); !strings.Contains(a.body, "The object does not answer POST") {
+		t.Errorf("a draft that takes none: %d %s", a.StatusCode, a.body)
+	}
+	s.do("GET", "/objects/a?files=true", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","files":[],"count":0}`)
+}
+
+// TestTryUploadAsVisitor: who may not call the object learns nothing of it, also if the call has a file.
+func TestTryUploadAsVisitor(t *testing.T) {
+	s := open(t, "a.lua", `function POST() end`)
+	for visitor, want := range map[string]string{"true": `"status":404`, "false": `"status":405`} {
+		a := s.do("POST", "/try", `{"object_id": "a", "method": "PATCH", "visitor": `+visitor+`, "headers": {"Content-Type": "multipart/form-data; boundary=X"},
+			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n"}`)
+		if !strings.Contains(a.body, want) {
+			t.Errorf("with visitor=%s the answer is %s", visitor, a.body)
+		}
+	}
+}
+
+// TestNewCall: an operator makes a call at a path of the object's website, also as a visitor, and nobody takes it for a try.
+func TestNewCall(t *testing.T) {
+	s := open(t, "a.lua", `object.access = { ["GET /open"] = "public" }
+		route("GET /open", function() return "anybody" end)
+		route("POST /items/{id}", function(request, call)
+			state.set(request.id, request.n)
+			return (call.files.cat and call.files.cat.name or "") .. (call.host or "")
+		end)`)
+	send := func(body string) answer { return s.do("POST", "/objects/a?calls=true", body) }
+	has := func(a answer, texts ...string) {
+		t.Helper()
+		for _, text := range texts {
+			if a.StatusCode != http.StatusOK || !strings.Contains(a.body, text) {
+				t.Errorf("the answer is %d %s; want %s", a.StatusCode, a.body, text)
+			}
+		}
+	}
+	has(send(`{"method": "POST", "path": "/items/7", "body": {"n": 3}}`), `"status":200`, `"body":"a.localhost`)
+	s.do("GET", "/objects/a?state=true&key=7", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","state":{"7":3}}`)
+	has(send(`{"method": "GET", "path": "/open", "visitor": true}`), `"body":"anybody"`)
+	has(send(`{"method": "POST", "path": "/items/7", "visitor": true}`), `"status":404`)
+	has(send(`{"method": "POST", "path": "/items/8", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
+		"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n"}`), "cat.txt")
+	send(`{"method": "GET", "path": "/open", "draft": {"code": ""}}`).wantError(t, http.StatusBadRequest, "bad_json")
+	send(`{}`).wantError(t, http.StatusBadRequest, "bad_body")
+}
+
+// TestRepetitionsShowNoSecrets: whoever repeats a visitor's call reads neither his password nor his cookies, whatever the script does with them.
+func TestRepetitionsShowNoSecrets(t *testing.T) {
+	s := open(t, "a.lua", `function POST(request) error("no account with " .. request.password) end`)
+	s.do("POST", "/", `{"user": "ada", "password": "open-sesame", "pin": 471147}`, "Host: a.localhost", "Content-Type: application/json", "X-Request-Id: night").wantError(t, http.StatusInternalServerError, "script_failed")
+	echo := `function POST(request, call)
+		call.cookies.session = "fresh-cookie"
+		log.info("got " .. request.password, request)
+		state.set("last " .. request.password, request)
+		files.put(request.password, "")
+		schedule.after(1, "POST", request)
+		http.send{ url = "https://a.example/?p=" .. request.password, json = request }
+		if request.asks then http.fetch{ url = "https://a.example/" .. request.password } end
+		return request, 200, { ["X-Got"] = request.password }
+	end`
+	draft := func(code string) string {
+		return `{"object_id": "a", "repeat": "night", "draft": {"code": ` + strconv.Quote(code) + `}}`
+	}
+	for what, a := range map[string]answer{
+		"a try":             s.do("POST", "/try", `{"object_id": "a", "repeat": "night"}`),
+		"a draft":           s.do("POST", "/try", draft(echo)),
+		"a draft that asks": s.do("POST", "/try", draft(strings.Replace(echo, "request.asks", "true", 1))),
+		"a call that fails": s.do("POST", "/objects/a?calls=true", `{"repeat": "night"}`),
+	} {
+		if a.StatusCode != http.StatusOK || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147") || !strings.Contains(a.body, "…") {
+			t.Errorf("%s shows %d %s", what, a.StatusCode, a.body)
+		}
+	}
+	s.do("PUT", "/objects/a?source=true", `{"code": `+strconv.Quote(echo)+`}`)
+	a := s.do("POST", "/objects/a?calls=true", `{"repeat": "night", "again": true}`)
+	if !strings.Contains(a.body, `\"user\":\"ada\"`) || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "fresh-cookie") {
+		t.Errorf("the call shows %s", a.body)
+	}
+	if a := s.do("GET", "/objects/a?state=true", ""); !strings.Contains(a.body, `"password":"open-sesame"`) {
+		t.Errorf("it did not have the real password: %s", a.body)
+	}
+}

@@ -1,0 +1,148 @@
+// The last calls of an object: what failed, why, and a way to make it again.
+import { html, useEffect, useRef, useState } from '../lib/preact.js';
+import { ask, object, query } from './api.js';
+import { follow, returns } from './live.js';
+import { pageOf, params, setParams } from './route.js';
+import { bytes, clock, count, number, placed, took } from './words.js';
+import { Failure, Waiting, useLoad } from './ui.js';
+import { Chart } from './charts.js';
+import { Entry } from './entry.js';
+import { JsonText } from './text.js';
+import { Fault, toneOf } from './answer.js';
+import { logOf } from './trial.js';
+import { repeatCall } from './try.js';
+
+const read = id => Promise.all([ask(object(id, 'calls=true')), ask('/figures?' + query({ object: id }))]);
+
+// useCalls gives [{ calls, figures }, error]. Both are read again when the station has answered calls since.
+function useCalls(id) {
+  const [state, setState] = useState([]);
+  useEffect(() => {
+    let seen; // the figures of all objects
+    let over = false;
+    const load = () =>
+      read(id).then(
+        ([{ calls }, figures]) => over || setState([{ calls, figures }]),
+        error => over || setState(([old]) => [old, error]),
+      );
+    const end = follow(event => {
+      const now = event.figures && JSON.stringify(event.figures.total);
+      if (event.reset || (now && now !== seen)) load();
+      seen = now || seen;
+    });
+    return () => {
+      over = true;
+      end();
+    };
+  }, [id, returns.value]);
+  return state;
+}
+
+function Charts({ figures }) {
+  const [row] = figures.objects;
+  if (!row) return null;
+  const since = Date.parse(figures.since);
+  return html`<div class="charts">
+    <${Chart} title="Errors per minute" tone="err" since=${since} values=${row.errors_by_minute} format=${number} />
+    <${Chart} title="Calls per minute" since=${since} values=${row.calls_by_minute} format=${number} />
+  </div>`;
+}
+
+const who = call => call.caller_object_id || call.caller;
+
+// Call is a row, which opens.
+function Call({ id, call }) {
+  const [open, setOpen] = useState(false);
+  const fault = call.error && placed(call.error);
+  return html`<tr class=${open ? 'open' : ''}>
+      <td><time datetime=${call.began} title=${new Date(call.began).toLocaleString()}>${clock(call.began)}</time></td>
+      <th scope="row"><button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}><b>${call.method}</b> ${call.path}</button></th>
+      <td><span class=${toneOf(call.status)}>${call.status}</span></td>
+      <td class="num wide">${took(call.duration_ms)}</td>
+      <td class="wide">${who(call)}</td>
+      <td class="wide">${call.source_version && 'v' + call.source_version}</td>
+      <td class="fill">${fault && html`<${Fault} id=${id} fault=${fault} />`}</td>
+      <td class="act">
+        ${call.repeated_as && html`<small>repeated</small>`}
+        ${call.repeatable && html`<button onClick=${() => repeatCall(id, call)}>Repeat</button>`}
+      </td>
+    </tr>
+    ${open && html`<tr class="inside"><td colspan="8"><${Details} id=${id} call=${call} /></td></tr>`}`;
+}
+
+const Values = ({ title, values }) =>
+  values &&
+  html`<h2>${title}</h2><dl>${Object.entries(values).map(([name, all]) => html`<dt>${name}</dt><dd>${all.join('\n')}</dd>`)}</dl>`;
+
+function Sent({ call }) {
+  const { body, body_type, body_size, uploads = [] } = call;
+  return html`${call.query && html`<h2>Query</h2><pre>${call.query}</pre>`}
+    ${body_size > 0 && !call.form && html`<h2>Body <small>${bytes(body_size)}${body_type && ', ' + body_type}</small></h2>`}
+    ${body && html`<${JsonText} text=${body} />`}
+    <${Values} title="Form" values=${call.form} />
+    ${uploads.map(u => html`<p>File ${u.name}, ${bytes(u.size)}</p>`)}
+    <${Values} title="Headers" values=${call.headers} />`;
+}
+
+// Details shows what was sent, as far as the station keeps it, and what the call logged.
+function Details({ id, call }) {
+  const [details, error] = useLoad(async () => {
+    const one = call.omitted && (await ask(object(id, { calls: 'true', request_id: call.request_id }))).calls[0];
+    return { call: one || call, log: await logOf(call.request_id) };
+  }, [call.request_id]);
+  if (error) return html`<${Failure} error=${error} />`;
+  if (!details) return html`<${Waiting} />`;
+  const { log } = details;
+  const { repeated_as, not_repeatable } = call;
+  return html`<div class="details">
+    ${repeated_as && html`<p>It was repeated for real. <a href=${pageOf.logs({ request_id: repeated_as })}>See what that logged</a></p>`}
+    ${not_repeatable && html`<p class="quiet">It cannot be repeated: ${not_repeatable}</p>`}
+    <${Sent} call=${details.call} />
+    <h2>Log</h2>
+    ${log.length ? html`<ul class="entries">${log.map(e => html`<${Entry} key=${e.entry_id} e=${e} object=${id} small />`)}</ul>` : html`<p class="quiet">The call logged nothing.</p>`}
+  </div>`;
+}
+
+const isFailed = call => call.status >= 500 || call.code === 'source_invalid';
+
+export function Calls({ id }) {
+  const [state, error] = useCalls(id);
+  const box = useRef();
+  const [shown, setShown] = useState(null); // the calls that are on the page
+  const calls = state?.calls;
+  // Nobody wants to click a row that moves: new ones wait while somebody is among the rows.
+  const isRead = () => box.current?.matches(':hover, :focus-within');
+  useEffect(() => {
+    if (calls && !isRead()) setShown(calls);
+  }, [calls]);
+  if (!state) return error ? html`<${Failure} error=${error} />` : html`<${Waiting} />`;
+  const list = shown || calls;
+  const failed = list.filter(isFailed);
+  const wanted = params.value.get('show') || (failed.length ? 'failed' : 'all');
+  const old = new Set(list.map(c => c.request_id));
+  const fresh = calls.filter(c => !old.has(c.request_id)).length;
+  const choice = (name, title) =>
+    html`<button aria-pressed=${wanted === name} onClick=${() => setParams({ show: name })}>${title}</button>`;
+  return html`<div class="calls scroll">
+    <${Charts} figures=${state.figures} />
+    <div class="bar">
+      <div class="choice">${choice('failed', `Failed ${failed.length}`)}${choice('all', `All ${list.length}`)}</div>
+      ${fresh > 0 && html`<button onClick=${() => setShown(calls)}>${count(fresh, 'new call')}</button>`}
+    </div>
+    <div ref=${box}><${Table} id=${id} calls=${wanted === 'failed' ? failed : list} /></div>
+  </div>`;
+}
+
+function Table({ id, calls }) {
+  if (!calls.length)
+    return html`<p class="pad quiet">The station keeps the last 100 calls that failed, and 100 others, until it restarts. There are none.</p>`;
+  return html`<table class="list">
+    <thead>
+      <tr>
+        <th>Time</th><th>Call</th><th>Status</th><th class="num wide">Took</th><th class="wide">By</th><th class="wide">Version</th><th>Error</th>
+        <th><span class="hidden">Actions</span></th>
+      </tr>
+    </thead>
+    <tbody>${calls.map(call => html`<${Call} key=${call.request_id} id=${id} call=${call} />`)}</tbody>
+  </table>`;
+}

@@ -1,0 +1,146 @@
+// The jobs of an object: what waits, runs and failed, when its schedules run next, and how the last runs went.
+import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/preact.js';
+import { ask, object, send } from './api.js';
+import { follow, returns } from './live.js';
+import { pageOf } from './route.js';
+import { Time, ahead, count, isMadeID, took, withoutPlace } from './words.js';
+import { Empty, Failure, Menu, Waiting, say, sure } from './ui.js';
+import { Json } from './text.js';
+import { tryJob } from './try.js';
+
+// useJobs gives [jobs, error], as in ?jobs=true, and reads them again when they change.
+function useJobs(id) {
+  const [state, setState] = useState([]);
+  useEffect(() => {
+    let over = false;
+    const load = () =>
+      ask(object(id, 'jobs=true')).then(
+        jobs => over || setState([jobs]),
+        error => over || setState(([old]) => [old, error]),
+      );
+    const end = follow(event => (event.reset || event.jobs?.includes(id)) && load(), { objects: [id] });
+    return () => {
+      over = true;
+      end();
+    };
+  }, [id, returns.value]);
+  return state;
+}
+
+// steer runs, retries or cancels a job, and says what came of it.
+async function steer(id, action, name) {
+  try {
+    const { message, run } = await send(object(id, 'jobs=true'), 'POST', { action, name });
+    say(message, { bad: run?.state === 'error' });
+  } catch (error) {
+    say(error.message, { bad: true });
+  }
+}
+
+// once leaves out the second click of a double click: the row may be gone, and the next one below the pointer.
+const once = act => event => event.detail < 2 && act();
+
+const Due = ({ t }) => html`<time datetime=${t} title=${new Date(t).toLocaleString()}>${ahead(t)}</time>`;
+
+// titleOf says what a job does if nobody has given it a name.
+const titleOf = ({ name, does }) => (isMadeID(name) ? does : name);
+
+const tones = { failed: 'err', running: 'ok', waiting: '' };
+
+function Job({ id, job, isSchedule }) {
+  const { name, does, state, due, failures, error, payload } = job;
+  const title = titleOf(job);
+  const [open, setOpen] = useState(false);
+  const isFailed = state === 'failed';
+  const cancel = async () => {
+    if (await sure(`Cancel ${title}?`, 'The job is removed, and nobody can bring it back.', 'Cancel the job', 'Keep it'))
+      steer(id, 'cancel', name);
+  };
+  return html`<tr>
+      <th scope="row"><button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}>${title}</button></th>
+      <td><span class=${tones[state]}>${isFailed ? 'failed for good' : state}</span></td>
+      <td>${state === 'waiting' && html`<${Due} t=${due} />`}</td>
+      <td class="fill">${failures > 0 && html`<span class="err">${count(failures, 'failure')}</span> `}${error && withoutPlace(error)}</td>
+      <td class="act">
+        <div class="row end">
+          <button onClick=${() => tryJob(id, name)}>Try</button>
+          ${isFailed && html`<button onClick=${once(() => steer(id, 'retry', name))}>Retry</button>`}
+          ${state === 'waiting' && html`<button onClick=${once(() => steer(id, 'run', name))}>Run now</button>`}
+          ${state !== 'running' && !isSchedule && html`<button class="danger" onClick=${cancel}>Cancel</button>`}
+        </div>
+      </td>
+    </tr>
+    ${
+      open &&
+      html`<tr class="inside"><td colspan="5">
+        <p class="quiet">${title === name ? does : name}, due ${new Date(due).toLocaleString()}</p>
+        ${error && html`<p class="err">${error}</p>`}
+        ${payload !== undefined && html`<${Json} value=${payload} />`}
+      </td></tr>`
+    }`;
+}
+
+const Run = ({ run }) =>
+  html`<tr>
+    <th scope="row">${titleOf(run)}</th>
+    <td><span class=${run.error ? 'err' : 'ok'}>${run.error ? 'failed' : 'done'}</span></td>
+    <td><${Time} t=${run.began} /></td>
+    <td class="fill">${run.error && withoutPlace(run.error)}</td>
+    <td class="act">${took(run.duration_seconds * 1000)} <a href=${pageOf.logs({ request_id: run.request_id })}>Log</a></td>
+  </tr>`;
+
+const example = `schedule.after(3600, "remind", { to = "ann" }) -- in a handler: once, in an hour
+object.schedules = { { cron = "0 3 * * *", run = "clean" } } -- every night at three`;
+
+export const Jobs = ({ id, meta }) => html`<${List} id=${id} schedules=${(meta.schedules || []).map(nameOf)} />`;
+
+// nameOf gives the name of the job that a schedule is.
+const nameOf = ({ every, cron, tz = '', run }) =>
+  every ? `every ${every} ${run}` : `${cron} ${tz} ${run}`.trim().replace(/\s+/g, ' ');
+
+const NoJobs = () =>
+  html`<${Empty} title="This object has no jobs"><p>It can run its own functions later, or again and again:</p><pre class="example">${example}</pre><//>`;
+
+// Stopped says why no job runs, and lets an imported object begin.
+function Stopped({ id, jobs }) {
+  const why = jobs.no_jobs || (jobs.state === 'stopped' && jobs.error);
+  if (!why) return null;
+  return html`<div class="banner row">
+    <span class="grow">${why}</span>
+    ${jobs.state === 'stopped' && html`<button onClick=${() => steer(id, 'resume')}>Run its jobs</button>`}
+  </div>`;
+}
+
+function List({ id, schedules }) {
+  const [jobs, error] = useJobs(id);
+  const box = useRef();
+  const hadFocus = useRef(false);
+  // A job that has run is gone, and with it the button that had the focus.
+  useLayoutEffect(() => {
+    if (hadFocus.current && document.activeElement === document.body) box.current.focus();
+  }, [jobs]);
+  hadFocus.current = !!box.current?.contains(document.activeElement);
+  if (!jobs) return error ? html`<${Failure} error=${error} />` : html`<${Waiting} />`;
+  const order = { failed: 0, running: 1, waiting: 2 };
+  const sorted = [...jobs.jobs].sort((a, b) => order[a.state] - order[b.state] || (a.due < b.due ? -1 : 1));
+  const part = (title, isSchedule) => {
+    const list = sorted.filter(job => schedules.includes(job.name) === isSchedule);
+    return (
+      list.length > 0 &&
+      html`<${Table} title=${title}>${list.map(job => html`<${Job} key=${job.name} ...${{ id, job, isSchedule }} />`)}<//>`
+    );
+  };
+  return html`<div class="jobs scroll" tabindex="-1" ref=${box}>
+    <${Stopped} id=${id} jobs=${jobs} />
+    ${!sorted.length && !jobs.ended.length && html`<${NoJobs} />`}
+    ${part('Jobs', false)}${part('Schedules', true)}
+    ${jobs.jobs_cut && html`<p class="pad quiet">These are the first 1,000 jobs.</p>`}
+    ${jobs.ended.length > 0 && html`<${Table} title="Last runs">${jobs.ended.map(run => html`<${Run} key=${run.request_id + run.began} run=${run} />`)}<//>`}
+  </div>`;
+}
+
+const Table = ({ title, children }) =>
+  html`<section>
+    <h2>${title}</h2>
+    <table class="list" aria-label=${title}><tbody>${children}</tbody></table>
+  </section>`;

@@ -1,0 +1,157 @@
+// Where one can go: the pages, and all objects by their folders.
+import { html, signal, computed, effect } from '../lib/preact.js';
+import { path, pageOf } from './route.js';
+import { objects, cut, failing, isFailing, errorsOf, station, failure, byID } from './store.js';
+import { number, Key } from './words.js';
+import { Icon, Waiting, Failure } from './ui.js';
+import { openFind } from './find.js';
+import { drafts } from './drafts.js';
+import { keep, kept } from './kept.js';
+
+// ---- light or dark ----
+const themes = ['system', 'light', 'dark'];
+const theme = signal(kept('station.theme', 'system'));
+theme.subscribe(value => {
+  document.documentElement.dataset.theme = value;
+  keep('station.theme', value);
+});
+const nextTheme = () => {
+  theme.value = themes[(themes.indexOf(theme.value) + 1) % themes.length];
+};
+
+// ---- the list of objects ----
+const mostRows = 200; // of one folder, or that a filter finds
+const mostFailing = 8; // that are listed
+const manyObjects = 100; // then folders begin folded
+
+const filter = signal('');
+const folded = signal(kept('station.folded', {})); // by folder: what somebody has folded or unfolded
+const current = computed(() => (path.value[0] === 'o' ? path.value[1] : null));
+
+const folderOf = o => o.path.slice(0, Math.max(0, o.path.lastIndexOf('/')));
+
+const folders = computed(() => {
+  const found = new Map();
+  for (const o of objects.value || []) {
+    const folder = folderOf(o);
+    if (!found.has(folder)) found.set(folder, []);
+    found.get(folder).push(o);
+  }
+  return [...found].sort(([a], [b]) => a.localeCompare(b));
+});
+
+function fold(folder, closed) {
+  folded.value = { ...folded.value, [folder]: closed };
+  keep('station.folded', folded.value);
+}
+
+const isFolded = folder => folder !== '' && (folded.value[folder] ?? objects.value.length > manyObjects);
+
+// The folder of the object that one goes to opens.
+let shown;
+effect(() => {
+  const o = byID.value.get(current.value);
+  if (!o || o.object_id === shown) return;
+  shown = o.object_id;
+  if (isFolded(folderOf(o))) fold(folderOf(o), false);
+});
+
+function Item({ id, name, errors, here }) {
+  return html`<li>
+    <a href=${pageOf.object(id)} aria-current=${here ? 'page' : null}>
+      <span>${name}</span>
+      ${drafts.value[id] && html`<i class="draft" role="img" title="You have changes that are not saved" aria-label="not saved" />`}
+      ${errors > 0 && html`<b title="${errors} errors in the last hour">${number(errors)}</b>`}
+    </a>
+  </li>`;
+}
+
+// List shows ids by the names that nameOf gives them. An object that fails is in two lists, and marked as the current one in the first.
+function List({ ids, nameOf = id => id, second, most = mostRows }) {
+  const item = id => {
+    const fails = isFailing(id);
+    const here = id === current.value && !(second && failing.value.slice(0, mostFailing).includes(id));
+    return html`<${Item} key=${id} id=${id} name=${nameOf(id)} errors=${fails ? errorsOf.value.get(id) : 0} here=${here} />`;
+  };
+  return html`<ul>
+    ${ids.slice(0, most).map(item)}
+    ${ids.length > most && html`<li class="more"><button class="link" onClick=${() => openFind()}>${number(ids.length - most)} more: find one</button></li>`}
+  </ul>`;
+}
+
+function Folder({ name, list }) {
+  const open = !isFolded(name);
+  return html`<section>
+    ${
+      name &&
+      html`<h3>
+        <button class="plain" aria-expanded=${open} onClick=${() => fold(name, open)}>
+          <${Icon} is="fold" /><span>${name}</span>${!open && html`<small>${number(list.length)}</small>`}
+        </button>
+      </h3>`
+    }
+    ${open && html`<${List} second ids=${list.map(o => o.object_id)} nameOf=${id => byID.value.get(id)?.file.replace(/\.lua$/, '')} />`}
+  </section>`;
+}
+
+function Objects() {
+  if (failure.value && !objects.value) return html`<${Failure} error=${failure.value} />`;
+  if (!objects.value) return html`<${Waiting} />`;
+  const wanted = filter.value.trim().toLowerCase();
+  if (wanted) {
+    const found = objects.value.filter(o => o.object_id.includes(wanted) || o.path.toLowerCase().includes(wanted));
+    return found.length
+      ? html`<${List} ids=${found.map(o => o.object_id)} />`
+      : html`<p class="quiet">No object has this in its name.</p>`;
+  }
+  return html`
+    ${failing.value.length > 0 && html`<section class="failing"><h3>Failing</h3><${List} ids=${failing.value} most=${mostFailing} /></section>`}
+    ${folders.value.map(([name, list]) => html`<${Folder} key=${name} name=${name} list=${list} />`)}
+    ${cut.value && html`<p class="more">These are the first ${number(objects.value.length)} objects. <button class="link" onClick=${() => openFind()}>Find another one</button></p>`}
+  `;
+}
+
+// The arrow keys go from one object, folder or field to the next one.
+function walk(event) {
+  const step = { ArrowUp: -1, ArrowDown: 1 }[event.key];
+  if (!step) return;
+  const stops = [...event.currentTarget.querySelectorAll('a, button, input')];
+  const next = stops[stops.indexOf(document.activeElement) + step];
+  if (!next) return;
+  event.preventDefault();
+  next.focus();
+}
+
+// ObjectList is the list with what belongs to it: in the sidebar, and on a phone as a page of its own.
+export const ObjectList = () =>
+  html`<nav class="objects" aria-label="Objects" onKeyDown=${walk}>
+    <div class="row">
+      <h2>Objects</h2>
+      <button class="plain" title="New object" aria-label="New object" onClick=${() => openFind('new')}><${Icon} is="plus" /></button>
+    </div>
+    ${
+      (objects.value?.length > 10 || filter.value) &&
+      html`<input type="search" aria-label="Filter objects" placeholder="Filter" value=${filter.value} onInput=${e => (filter.value = e.target.value)} autocapitalize="none" spellcheck="false" />`
+    }
+    <${Objects} />
+  </nav>`;
+
+export function Side() {
+  const page = path.value[0] || 'overview';
+  const link = (name, text, to = pageOf[name], at = page === name) =>
+    html`<a class=${name} href=${to} aria-current=${at ? 'page' : null}><${Icon} is=${name} /><span>${text}</span></a>`;
+  return html`<div class="side">
+    <a class="station" href=${pageOf.overview}>
+      <img src="/console/-/icon.svg" alt="" width="20" height="20" /><b>${station.value?.station_id || 'Station'}</b>
+    </a>
+    <nav aria-label="Pages">
+      ${link('overview', 'Overview')} ${link('objects', 'Objects', pageOf.objects, page === 'objects' || page === 'o')}
+      ${link('logs', 'Logs', pageOf.logs())} ${link('stations', 'Stations')}
+      <button class="find" onClick=${() => openFind()}><${Icon} is="find" /><span>Find</span><${Key} k="K" /></button>
+    </nav>
+    ${page !== 'objects' && html`<${ObjectList} />`}
+    <footer>
+      <button class="plain" onClick=${nextTheme} title="Light, dark, or as your system is"><${Icon} is=${theme.value} /><span>Theme: ${theme.value}</span></button>
+    </footer>
+  </div>`;
+}

@@ -1,0 +1,97 @@
+// Makes the calls of the panel: tries, which change nothing, and real ones.
+import { useEffect, useRef, useState } from '../lib/preact.js';
+import { ask, object, query, send } from './api.js';
+import { sure } from './ui.js';
+
+const pause = 250; // ms without a key, before a try is made again
+
+// useTrial tries what is wanted, a body for POST /try. Once the user has done so, each change of it is tried too, if follows is true and the
+// user pauses. It gives { done, waiting, old, run, make }: done is { call, error, isReal }, old says that done belongs to something else by now.
+export function useTrial(wanted, version, follows) {
+  const text = JSON.stringify(wanted);
+  const [done, setDone] = useState(null);
+  const [waiting, setWaiting] = useState(''); // 'try' or 'real'
+  const under = useRef(); // the call that is under way
+  const latest = useRef();
+  latest.current = { text, of: version + text, waiting };
+
+  // make lets a call replace the one under way; begin gives its promise.
+  const make = async (begin, isReal) => {
+    if (latest.current.waiting === 'real') return; // nobody misses what came of a real call
+    under.current?.abort();
+    const mine = (under.current = new AbortController());
+    const { of } = latest.current;
+    setWaiting(isReal ? 'real' : 'try');
+    try {
+      const call = await begin(mine.signal);
+      if (!mine.signal.aborted && call) setDone({ call, isReal, of });
+    } catch (error) {
+      if (!mine.signal.aborted) setDone(last => ({ call: last?.call, isReal, error, of }));
+    }
+    if (under.current === mine) setWaiting('');
+  };
+  const run = () =>
+    make(signal =>
+      ask('/try', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: latest.current.text, signal }),
+    );
+
+  const old = done && !done.isReal && done.of !== latest.current.of;
+  useEffect(() => {
+    if (!old || !follows || waiting === 'real') return;
+    const timer = setTimeout(run, pause);
+    return () => clearTimeout(timer);
+  }, [old, follows, waiting === 'real', latest.current.of]);
+  useEffect(() => () => under.current?.abort(), []);
+  return { done, waiting, old, run, make };
+}
+
+// logOf gives what a call has logged, in all objects.
+export async function logOf(requestID) {
+  const { logs } = await ask('/logs?' + query({ request_id: requestID, limit: 1000 }));
+  return logs.reverse();
+}
+
+// withLog adds what a call has logged. The call was made, whether its log can be read or not.
+async function withLog(call, requestID) {
+  try {
+    return { ...call, log: await logOf(requestID) };
+  } catch (error) {
+    return { ...call, noLog: error.message };
+  }
+}
+
+// timed adds to a call how long it took, and its log.
+async function timed(begin) {
+  const began = performance.now();
+  const call = await begin();
+  if (!call) return null;
+  const duration_ms = performance.now() - began;
+  return withLog({ ...call, duration_ms }, call.request_id);
+}
+
+// sendCall makes a new call.
+export const sendCall = (id, request) => timed(() => send(object(id, 'calls=true'), 'POST', request));
+
+// repeatForReal makes a recorded call once more, as who made it then. It asks first, since a customer wants one order; null for a no.
+export async function repeatForReal(id, call) {
+  const title = `Repeat ${call.method} ${call.path} for real?`;
+  const yes = await sure(
+    title,
+    'It acts as who made the call, and changes data, sends mails and so on. The newest version answers.',
+    'Repeat',
+  );
+  if (!yes) return null;
+  const repeat = again => timed(() => send(object(id, 'calls=true'), 'POST', { repeat: call.request_id, again }));
+  try {
+    return await repeat(false);
+  } catch (error) {
+    if (error.code !== 'repeated') throw error;
+    return (await sure('Repeat it once more?', error.message, 'Repeat again')) ? repeat(true) : null;
+  }
+}
+
+// runJob lets a job run now.
+export async function runJob(id, name) {
+  const { run, message } = await send(object(id, 'jobs=true'), 'POST', { action: 'run', name });
+  return run ? withLog({ message, duration_ms: run.duration_seconds * 1000 }, run.request_id) : { message };
+}

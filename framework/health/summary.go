@@ -1,0 +1,110 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/host"
+)
+
+// mostReasons is how many reasons a Summary lists.
+const mostReasons = 100
+
+// phrases say what is not well, the worst first: with the name of the one object or station that it is about, or the number of several.
+var phrases = []struct {
+	kind      host.ReasonKind
+	one, many string
+}{
+	{host.ReasonPlugin, "a plugin of %s is not well", "plugins of %d stations are not well"},
+	{host.ReasonDisk, "the disk of %s is almost full", "the disks of %d stations are almost full"},
+	{host.ReasonStation, "the station %s does not answer", "%d stations do not answer"},
+	{host.ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
+	{host.ReasonErrors, "the object %s has errors", "%d objects have errors"},
+	{host.ReasonJobs, "a job of %s has failed for good", "jobs of %d objects have failed for good"},
+	{host.ReasonMails, "mails of %s were not sent", "mails of %d objects were not sent"},
+	{host.ReasonWaiting, "calls of %s wait for long", "calls of %d objects wait for long"},
+	{host.ReasonEarlier, "the object %s had errors", "%d objects had errors"},
+	{host.ReasonScript, "the object %s does not run what its file holds", "%d objects do not run what their files hold"},
+	{host.ReasonCopies, "the copies on %s are behind", "the copies on %d stations are behind"},
+	{host.ReasonProcessors, "the processors of %s are busy", "the processors of %d stations are busy"},
+}
+
+// mostPhrases is how many a sentence has.
+const mostPhrases = 3
+
+// Summarize puts the reasons of all stations in their order, and makes a sentence of them.
+func Summarize(reasons []host.Reason) host.Summary {
+	slices.SortFunc(reasons, worse)
+	type subject struct {
+		kind host.ReasonKind
+		name string
+	}
+	told := map[subject]bool{}
+	reasons = slices.DeleteFunc(reasons, func(r host.Reason) bool { // two stations may have seen calls of an object that has moved
+		s := subject{r.Kind, Subject(&r)}
+		again := told[s] || r.Kind == host.ReasonEarlier && told[subject{host.ReasonErrors, s.name}]
+		told[s] = true
+		return again
+	})
+	if len(reasons) == 0 {
+		return host.Summary{Grade: host.Well, Sentence: "All is well."}
+	}
+	listed := min(len(reasons), mostReasons)
+	return host.Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}
+}
+
+// Subject names what a reason is about: an object, or else a station.
+func Subject(r *host.Reason) string {
+	return cmp.Or(string(r.Object), string(r.Station))
+}
+
+func worse(a, b host.Reason) int {
+	return cmp.Or(-cmp.Compare(rank(a.Grade), rank(b.Grade)), cmp.Compare(place(a.Kind), place(b.Kind)), -cmp.Compare(a.Weight, b.Weight),
+		cmp.Compare(a.Object, b.Object), cmp.Compare(a.Station, b.Station))
+}
+
+func rank(g host.Grade) int { return slices.Index([]host.Grade{host.Well, host.Warning, host.Bad}, g) }
+
+func place(kind host.ReasonKind) int {
+	for i := range phrases {
+		if phrases[i].kind == kind {
+			return i
+		}
+	}
+	return len(phrases)
+}
+
+// Sentence says in a few words what is wrong, from reasons in their order. Each is about something else.
+func Sentence(reasons []host.Reason) string {
+	var kinds []host.ReasonKind
+	count := map[host.ReasonKind]int{}
+	name := map[host.ReasonKind]string{}
+	for i := range reasons {
+		kind := reasons[i].Kind
+		if count[kind]++; count[kind] == 1 {
+			kinds, name[kind] = append(kinds, kind), Subject(&reasons[i])
+		}
+	}
+	var parts []string
+	for _, kind := range kinds[:min(len(kinds), mostPhrases)] {
+		at := place(kind)
+		switch {
+		case at == len(phrases): // a newer station has noticed it
+			parts = append(parts, "there is a problem with "+name[kind])
+		case count[kind] == 1:
+			parts = append(parts, fmt.Sprintf(phrases[at].one, name[kind]))
+		default:
+			parts = append(parts, fmt.Sprintf(phrases[at].many, count[kind]))
+		}
+	}
+	if len(kinds) > mostPhrases {
+		parts = append(parts, "more is wrong")
+	}
+	text := parts[0]
+	if last := len(parts) - 1; last > 0 {
+		text = strings.Join(parts[:last], ", ") + " and " + parts[last]
+	}
+	return strings.ToUpper(text[:1]) + text[1:] + "."
+}

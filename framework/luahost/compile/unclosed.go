@@ -1,0 +1,94 @@
+package compile
+
+import (
+	"fmt"
+
+	"github.com/yuin/gopher-lua/ast"
+	"github.com/yuin/gopher-lua/parse"
+
+	"github.com/dbbasic/station/framework/host"
+)
+
+// closers has what ends a block or a bracket, by what begins it.
+var closers = map[string]string{"function": "end", "if": "end", "do": "end", "repeat": "until", "(": ")", "{": "}", "[": "]"}
+
+// opening is the beginning of a block or a bracket, with the column where its line begins.
+type opening struct {
+	token        string
+	line, indent int
+	returned     bool // a `return` has ended the block
+}
+
+// unclosed finds what a script does not close before the place where the parser stopped, which may be its end: 0 if that is nothing.
+//
+// If the `end` of an `if` is missing, that of the function around it closes the `if`, and only the function is left open. The
+// indentation tells them apart: within what is left open, the first block whose end stands further left than its beginning lacks its own.
+func unclosed(script []byte, stop ast.Position) (line int, message string) {
+	var open, taken []opening // taken ended with what belongs to another
+	var lexer parse.Lexer
+	scanner := parse.NewScanner(reader(script), "")
+	last, indent := 0, 0
+	for {
+		token, err := scanner.Scan(&lexer)
+		if err != nil || token.Type == parse.EOF {
+			break
+		}
+		isFirst := token.Pos.Line != last
+		if isFirst {
+			last, indent = token.Pos.Line, token.Pos.Column
+		}
+		if scanner.Pos.Line == stop.Line && scanner.Pos.Column == stop.Column {
+			if len(open) == 0 || !isFirst {
+				return 0, ""
+			}
+			return open[len(open)-1].unfit(token, indent)
+		}
+		switch token.Type {
+		case parse.TEnd, parse.TUntil, ')', '}', ']': // the parser has seen that each closes something
+			closed := open[len(open)-1]
+			open = open[:len(open)-1]
+			if isFirst && indent < closed.indent {
+				taken = append(taken, closed)
+			}
+		case parse.TFunction, parse.TIf, parse.TDo, parse.TRepeat, '(', '{', '[':
+			open = append(open, opening{token: token.Str, line: last, indent: indent})
+		case parse.TReturn, parse.TElse, parse.TElseIf:
+			if len(open) > 0 {
+				open[len(open)-1].returned = token.Type == parse.TReturn
+			}
+		}
+	}
+	if len(open) == 0 {
+		return 0, ""
+	}
+	found := open[len(open)-1]
+	for _, o := range taken {
+		if o.line >= found.line {
+			found = o
+			break
+		}
+	}
+	return found.lacksEnd()
+}
+
+func (o opening) lacksEnd() (line int, message string) {
+	return o.line, fmt.Sprintf("this `%s` has no `%s`", o.token, closers[o.token])
+}
+
+// unfit says why a token does not fit that begins a line within what is open, 0 if it does not know.
+func (o opening) unfit(token ast.Token, indent int) (line int, message string) {
+	closer, isBracket, closes := closers[o.token], len(o.token) == 1, false
+	for _, c := range closers {
+		closes = closes || token.Str == c
+	}
+	switch {
+	case token.Str == closer: // something within lacks its rest
+	case indent <= o.indent && (o.returned || isBracket || closes):
+		return o.lacksEnd()
+	case o.returned:
+		return token.Pos.Line, "this follows a `return`, which must be the last statement of its block"
+	case o.token == "{" && (token.Type == parse.TIdent || token.Type == parse.TString || token.Type == '[' || token.Type == '{'):
+		return token.Pos.Line, "a `,` is missing before '" + host.Clip(token.Str, 64) + "'"
+	}
+	return 0, ""
+}

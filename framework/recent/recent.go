@@ -1,0 +1,183 @@
+// Package recent keeps the last calls of objects in memory, so that people see what failed and can repeat it.
+package recent
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unsafe"
+
+	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	// PerObject is how many calls of an object are kept: so many that failed, and so many others. The oldest go first, but for those that
+	// somebody has repeated in the last hour.
+	PerObject = 100
+	// DefaultLimit is how many bytes the calls of all objects of a station may take.
+	DefaultLimit = 64 << 20
+	// maxMessage is how many bytes of an error's message are kept.
+	maxMessage = 500
+)
+
+// Calls are the last calls of all objects. Those that failed are kept apart: no other call takes their place.
+type Calls struct{ failed, others ring }
+
+// New gives Calls that take so many bytes at most. Most of them are for calls that failed, with what came with them.
+func New(limit int) *Calls {
+	return &Calls{failed: ring{limit: limit - limit/4}, others: ring{limit: limit / 4}}
+}
+
+// List has the last calls of one object. The zero value is empty. It is used with the same Calls always, which guard it.
+type List struct{ failed, others list }
+
+// Ended is a call that has ended.
+type Ended struct {
+	Call    *host.Call // is not kept, nor anything in it
+	Answers *luahost.Answers
+	Version uint64 // of the script that ran; 0 if none did
+	Status  int    // that the object answered; 0 after an error
+	Err     error
+	Failed  bool // what a repetition needs is kept
+	Began   time.Time
+	Took    time.Duration
+}
+
+// Add puts a call into the list of its object.
+func (c *Calls) Add(to *List, e *Ended) {
+	ended, size := describe(e)
+	if !e.Failed {
+		c.others.add(&to.others, call{EndedCall: ended, size: size})
+		return
+	}
+	k, more := keep(e)
+	c.failed.add(&to.failed, call{EndedCall: ended, kept: k, size: size + more})
+}
+
+// describe gives a call as it is listed, and the bytes that it takes. Its texts are copies which share one piece of memory:
+// those of the call may be parts of the whole request.
+func describe(e *Ended) (ended host.EndedCall, size int) {
+	status, code, message := e.Status, "", ""
+	if e.Err != nil {
+		err := errs.From(e.Err)
+		status, code = err.HTTPStatus(), err.CodeOf()
+		if e.Failed {
+			message = host.Clip(HideIn(err.Text(), e.Call), maxMessage)
+		}
+	}
+	caller := ""
+	if n := len(e.Call.Chain); n > 0 {
+		caller = string(e.Call.Chain[n-1])
+	}
+	all := e.Call.RequestID + e.Call.Method + e.Call.Route + e.Call.RawQuery + caller + code + message
+	size = int(unsafe.Sizeof(call{})) + len(all) + overhead
+	next := func(s string) (text string) {
+		text, all = all[:len(s)], all[len(s):]
+		return text
+	}
+	return host.EndedCall{
+		RequestID: next(e.Call.RequestID),
+		Method:    next(e.Call.Method),
+		Path:      next(e.Call.Route),
+		Query:     next(e.Call.RawQuery),
+		Caller:    id.Object(next(caller)),
+		Code:      next(code),
+		Error:     next(message),
+		Visitor:   e.Call.Visitor,
+		Status:    status,
+		Began:     e.Began,
+		Took:      e.Took,
+		Version:   e.Version,
+	}, size
+}
+
+// Forget drops all calls of an object.
+func (c *Calls) Forget(l *List) {
+	c.failed.forget(&l.failed)
+	c.others.forget(&l.others)
+}
+
+// all gives copies of the calls of an object, the newest first.
+func (c *Calls) all(l *List) []call {
+	all := slices.Concat(c.failed.all(&l.failed), c.others.all(&l.others))
+	slices.SortStableFunc(all, func(a, b call) int { return b.Began.Compare(a.Began) })
+	return all
+}
+
+// maxShown is how many bytes of calls a list shows in full: visitors can send much that nobody wants to read.
+const maxShown = 1 << 20
+
+// Of gives the last calls of an object as people may see them, the newest first: all, or those with a request id.
+func (c *Calls) Of(l *List, requestID string) []host.EndedCall {
+	all := c.all(l)
+	list := make([]host.EndedCall, 0, len(all))
+	shown := 0
+	for i := range all {
+		if requestID != "" && all[i].RequestID != requestID {
+			continue
+		}
+		shown += all[i].size
+		list = append(list, all[i].show(shown <= maxShown))
+	}
+	return list
+}
+
+// Repeat gives a call anew, with the answers that its script got, for whoever tries it. It has its old request id, and
+// no deadline. Of several calls with a request id it is the newest that can be repeated. Errors: errs.NotFound; errs.Conflict
+// if what it needs was not kept.
+func (c *Calls) Repeat(l *List, requestID string) (host.Call, luahost.Answers, error) {
+	k, err := c.find(l, requestID)
+	if err != nil {
+		return host.Call{}, luahost.Answers{}, err
+	}
+	again, _ := clone(&k.call)
+	return again, k.answers.Clone(), nil
+}
+
+// RepeatLive gives a call as Repeat does, for whoever makes it for real, with the request id as. Each call is given once, unless
+// the caller insists. Errors: those of Repeat; errs.Conflict if it was given before.
+func (c *Calls) RepeatLive(l *List, requestID, as string, insists bool) (host.Call, error) {
+	k, err := c.find(l, requestID)
+	if err != nil {
+		return host.Call{}, err
+	}
+	now := &repetition{at: time.Now(), as: strings.Clone(as)}
+	if insists {
+		k.repeated.Store(now)
+	} else if !k.repeated.CompareAndSwap(nil, now) {
+		was, ended := k.repeated.Load(), ""
+		all := c.all(l)
+		if i := slices.IndexFunc(all, func(c call) bool { return c.RequestID == was.as }); i >= 0 {
+			ended = fmt.Sprintf(" (status %d)", all[i].Status)
+		}
+		return host.Call{}, errs.New(errs.Conflict, "repeated", "The call %s was repeated for real at %s, as %s%s, and is made once more only if you insist.",
+			requestID, was.at.UTC().Format(time.RFC3339), was.as, ended)
+	}
+	again, _ := clone(&k.call)
+	return again, nil
+}
+
+// find gives what it takes to repeat a call. Errors: those of Repeat.
+func (c *Calls) find(l *List, requestID string) (*kept, error) {
+	err := errs.New(errs.NotFound, "no_such_call", "The object has no call %q among its last ones: the station keeps the last %d that failed and as many others, and fewer if many objects are called.", host.Clip(requestID, 64), PerObject)
+	all := c.all(l)
+	for i := range all {
+		old := &all[i]
+		if old.RequestID != requestID {
+			continue
+		}
+		why := old.lost()
+		if why == "" {
+			old.kept.looked.Store(time.Now().Unix())
+			return old.kept, nil
+		}
+		if errs.Is(err, errs.NotFound) {
+			err = errs.New(errs.Conflict, "not_kept", "The call %s cannot be repeated: %s", requestID, why)
+		}
+	}
+	return nil, err
+}
