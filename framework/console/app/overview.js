@@ -42,13 +42,15 @@ const Reason = ({ reason }) =>
     <a href=${where(reason)} title=${reason.problem}>${reason.problem}</a> ${saysNoTime(reason) && html`<small>since ${moment(reason.since)}</small>`}
   </li>`;
 
+const tookIfCalled = ms => (ms ? took(ms) : '–'); // a minute without calls has no duration
+
 function Charts() {
   const { total, since } = figures.value;
   const common = { since: Date.parse(since) };
   return html`<div class="charts">
     <${Chart} ...${common} title="Errors per minute" tone="err" values=${total.errors_by_minute} format=${number} />
     <${Chart} ...${common} title="Calls per minute" values=${total.calls_by_minute} format=${number} />
-    <${Chart} ...${common} title="95 % of calls took at most" values=${total.p95_ms_by_minute} format=${took} isDuration />
+    <${Chart} ...${common} title="95 % of calls took at most" values=${total.p95_ms_by_minute} format=${tookIfCalled} isDuration />
   </div>`;
 }
 
