@@ -7,6 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/recent"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -99,7 +100,7 @@ func (f *failedJobs) look(ctx context.Context, h *Host, o *storage.ObjectInfo) e
 			if seen.failed++; seen.failed == 1 {
 				seen.since = j.Due
 			}
-			seen.what, seen.why = host.Clip(title(j), maxQuoted), host.Clip(j.Error, maxQuoted)
+			seen.what, seen.why = quoted(title(j)), quoted(j.Error)
 			return true
 		})
 		if errs.Is(err, errs.Corrupt) { // its calls say so, and it must not hide the others
@@ -112,3 +113,6 @@ func (f *failedJobs) look(ctx context.Context, h *Host, o *storage.ObjectInfo) e
 	f.now[o.Object] = seen
 	return nil
 }
+
+// quoted gives a text of a job for a reason, which alerts take to other machines. The URL of a request may have a password.
+func quoted(text string) string { return host.Clip(recent.HidePasswords(text), maxQuoted) }

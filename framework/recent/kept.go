@@ -108,6 +108,8 @@ func clone(c *host.Call) (copied host.Call, size int) {
 			return host.Uploaded{Field: text(u.Field), Name: text(u.Name), Type: text(u.Type), Size: u.Size}
 		}),
 		RawQuery:  text(c.RawQuery),
+		Wildcards: fields(c.Wildcards),
+		Passwords: each(c.Passwords, &size, text),
 		RequestID: text(c.RequestID),
 		Caller:    id.Caller{User: text(c.Caller.User), Roles: each(c.Caller.Roles, &size, text)},
 		Visitor:   c.Visitor,

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"html"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,12 +21,32 @@ const (
 	shortestToken  = 12
 )
 
+// mostSecrets is how many credentials of a call are looked for in all their spellings. A visitor can send thousands.
+const mostSecrets = 64
+
 // HideIn gives a message without the credentials that came with a call: an error may quote what the script used.
-func HideIn(message string, c *host.Call) string { return secretsOf(c).Replace(message) }
+func HideIn(message string, c *host.Call) string {
+	all := secretsOf(c)
+	if len(all) > mostSecrets {
+		others := slices.DeleteFunc(all[mostSecrets:], func(secret string) bool { return !strings.Contains(message, secret) })
+		all = all[:mostSecrets+len(others)]
+	}
+	return replacerOf(all).Replace(HidePasswords(message))
+}
+
+// HideError is HideIn for an error, which may be nil.
+func HideError(err error, c *host.Call) error {
+	if err == nil {
+		return nil
+	}
+	e := *errs.From(err)
+	e.Message = HideIn(e.Text(), c)
+	return &e
+}
 
 // HideAnswer gives what came of a repeated call without the credentials of who made it first. Cookies are his, too.
 func HideAnswer(c *host.Call, r host.Result, err error) (host.Result, error) {
-	r, err = hideAnswer(secretsOf(c), r, err)
+	r, err = hideAnswer(replacerOf(secretsOf(c)), r, err)
 	r.Header = slices.DeleteFunc(r.Header, func(f host.Field) bool { return f.Name == "Set-Cookie" })
 	return r, err
 }
@@ -50,7 +72,7 @@ func hideFields(secrets *strings.Replacer, all []host.Field) []host.Field {
 
 // HideTried is HideAnswer for a repetition that is only tried, and for all that it would have logged, changed and sent.
 func HideTried(t *host.Tried) {
-	secrets := secretsOf(&t.Call)
+	secrets := replacerOf(secretsOf(&t.Call))
 	sending := func(s *host.Sending) *host.Sending {
 		if s == nil {
 			return nil
@@ -124,20 +146,15 @@ func encode(v any) []byte {
 	return bytes.TrimSuffix(b.Bytes(), []byte("\n"))
 }
 
-// secretsOf finds the credentials that came with a call, and replaces them.
-func secretsOf(c *host.Call) *strings.Replacer {
-	var all []string
+// secretsOf finds the credentials that came with a call.
+func secretsOf(c *host.Call) []string {
+	all := slices.Clone(c.Passwords)
 	add := func(name, value string) {
 		if len(value) >= shortestSecret && !isWord(name, value) {
-			quoted := strconv.Quote(value)
-			all = append(all, value, quoted[1:len(quoted)-1])
+			all = append(all, value)
 		}
 	}
-	for _, f := range slices.Concat(c.Query, c.Form) {
-		if isSecret(f.Name) {
-			add(f.Name, f.Value)
-		}
-	}
+	eachField(c, isSecret, add)
 	for _, f := range c.Header {
 		if !isSecret(f.Name) {
 			continue
@@ -148,17 +165,47 @@ func secretsOf(c *host.Call) *strings.Replacer {
 			}
 		}
 	}
-	if strings.HasSuffix(c.Type, "json") {
-		if v, ok := decode(c.Body); ok { // else the script did not see it
-			eachSecret("", v, add)
-		}
+	if isJSON(c) {
+		eachInBody(c, isSecret, add)
+	}
+	return all
+}
+
+// replacerOf hides secrets, also where they are quoted or escaped.
+func replacerOf(secrets []string) *strings.Replacer {
+	var all []string
+	for _, secret := range secrets {
+		quoted, inJSON, inForm := strconv.Quote(secret), encode(secret), url.QueryEscape(secret)
+		all = append(all, secret, quoted[1:len(quoted)-1], string(inJSON[1:len(inJSON)-1]), html.EscapeString(secret),
+			inForm, strings.ReplaceAll(inForm, "+", "%20"),
+			host.Clip(secret, 64)) // as errors of the station quote a long text
 	}
 	slices.SortFunc(all, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // one may be a part of another
 	pairs := make([]string, 0, 2*len(all))
-	for _, secret := range all {
+	for _, secret := range slices.Compact(all) {
 		pairs = append(pairs, secret, Hidden)
 	}
 	return strings.NewReplacer(pairs...)
+}
+
+// eachField finds the values with a wanted name in the path, the query and the form of a call.
+func eachField(c *host.Call, wanted func(name string) bool, found func(name, value string)) {
+	for _, fields := range [...][]host.Field{c.Wildcards, c.Query, c.Form} {
+		for _, f := range fields {
+			if wanted(f.Name) {
+				found(f.Name, f.Value)
+			}
+		}
+	}
+}
+
+func isJSON(c *host.Call) bool { return strings.HasSuffix(c.Type, "json") || c.Job != nil }
+
+// eachInBody is eachField for a body of JSON.
+func eachInBody(c *host.Call, wanted func(name string) bool, found func(name, value string)) {
+	if v, ok := decode(c.Body); ok { // else the script did not see it
+		eachInJSON("", v, wanted, found)
+	}
 }
 
 // isWord reports whether a value is a word like any other, as in ?key=theme or "code": "sold": people want to read that.
@@ -167,8 +214,8 @@ func isWord(name, value string) bool {
 	return (strings.HasSuffix(name, "key") || strings.HasSuffix(name, "code")) && len(value) < 8 && !strings.ContainsAny(value, "0123456789")
 }
 
-// eachSecret finds the credentials in a value of JSON. name is that of the field in which all of the value is one; empty if none is.
-func eachSecret(name string, v any, found func(name, value string)) {
+// eachInJSON is eachField for a value of JSON. name is that of the wanted field in which the value stands; empty if there is none.
+func eachInJSON(name string, v any, wanted func(name string) bool, found func(name, value string)) {
 	switch v := v.(type) {
 	case string:
 		if name != "" {
@@ -180,15 +227,15 @@ func eachSecret(name string, v any, found func(name, value string)) {
 		}
 	case []any:
 		for _, item := range v {
-			eachSecret(name, item, found)
+			eachInJSON(name, item, wanted, found)
 		}
 	case map[string]any:
 		for field, value := range v {
 			in := name
-			if isSecret(field) {
+			if wanted(field) {
 				in = field
 			}
-			eachSecret(in, value, found)
+			eachInJSON(in, value, wanted, found)
 		}
 	}
 }

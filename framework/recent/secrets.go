@@ -32,8 +32,8 @@ func isSecret(name string) bool {
 
 // These name credentials. Visitors may send much, which regular expressions would take seconds to search.
 var (
-	inNames = strings.Fields(`passw passphrase pwd kennwort geheim secret token credential authoriz authent cookie session sessid signature csrf xsrf
-		card kreditkart iban cvv cvc contrase senha wachtwoord parola парол 密码`)
+	inNames = slices.Concat(passwordNames, strings.Fields(`geheim secret token credential authoriz authent cookie session sessid signature csrf xsrf
+		card kreditkart iban cvv cvc`))
 	endWords = strings.Fields("pass passe key keys code codes")
 	areWords = strings.Fields("pw pin tan otp totp mfa hmac auth bearer jwt sid sig ssn cc")
 

@@ -2,6 +2,7 @@ package recent_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -77,6 +78,13 @@ func TestMessagesHaveNoSecrets(t *testing.T) {
 		{host.Call{Header: field("Authorization", "Bearer sesame-sesame")}, "Bearer of sesame-sesame", "Bearer of …"},
 		{host.Call{Header: field("Cookie", "theme=dark; id=sesame-sesame")}, "no dark sesame-sesame", "no dark …"},
 		{host.Call{Query: append(field("key", "theme"), field("api_key", "s3same")...)}, "no theme with s3same", "no theme with …"},
+		{host.Call{Form: field("password", "open & <sesame>")}, "open+%26+%3Csesame%3E open%20%26%20%3Csesame%3E open &amp; &lt;sesame&gt;", "… … …"},
+		{host.Call{Form: field("password", "open~sesame")}, "no password=open%7Esesame", "no password=…"},
+		{host.Call{Form: field("password", strings.Repeat("sesame ", 20))}, "not " + host.Clip(strings.Repeat("sesame ", 20), 64), "not …"},
+		{host.Call{Form: slices.Concat(slices.Repeat(field("pwd", "other"), 1000), field("password", "sesame"))}, "no sesame", "no …"},
+		{host.Call{Passwords: []string{"sesame"}}, "no sesame", "no …"},
+		{host.Call{Wildcards: field("token", "sesame")}, "no sesame", "no …"},
+		{host.Call{Job: &host.Job{}, Body: []byte(`{"password":"sesame"}`)}, "no sesame", "no …"},
 		{host.Call{Query: field("key", "a"), Type: "application/json", Body: []byte(`{`)}, "a.lua:7: a is nil", "a.lua:7: a is nil"},
 	} {
 		if got := recent.HideIn(c.said, &c.call); got != c.want {

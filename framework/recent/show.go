@@ -11,8 +11,10 @@ import (
 func (c *call) show(whole bool) host.EndedCall {
 	shown := c.EndedCall
 	shown.Omitted = !whole
+	var passwords *strings.Replacer // which a form may have twice, as "password" and as "again"
 	if shown.Query = ""; whole {
-		shown.Query = showPairs(c.Query)
+		passwords = c.passwords()
+		shown.Query = showPairs(hideInQuery(passwords, c.Query))
 	}
 	if c.kept == nil {
 		return shown
@@ -25,9 +27,12 @@ func (c *call) show(whole bool) host.EndedCall {
 	if !whole {
 		return shown
 	}
-	shown.Sent.Header, shown.Sent.Form, shown.Sent.Uploads = showFields(sent.Header), showFields(sent.Form), sent.Uploads
-	if strings.HasSuffix(sent.Type, "json") {
-		shown.Sent.Body, _ = showJSON(string(sent.Body)) // what is no JSON may be anything
+	shown.Sent.Header = hideFields(passwords, showFields(sent.Header))
+	shown.Sent.Form = hideFields(passwords, showFields(sent.Form))
+	shown.Sent.Uploads = sent.Uploads
+	if isJSON(sent) {
+		body, _ := showJSON(string(sent.Body)) // what is no JSON may be anything
+		shown.Sent.Body = string(hideInJSON(passwords, []byte(body)))
 	}
 	return shown
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/dbbasic/station/framework/dispatch"
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/recent"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -118,7 +119,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, wa
 	now := s.runs.begin(object, &j, id.NewRequest(), false)
 	c := dispatch.JobCall(object, now.RequestID, &j, waits)
 	job := c.Job
-	err := s.call(ctx, c)
+	err := recent.HideError(s.call(ctx, c), &c)                           // it is kept, listed and sent in alerts
 	defer func() { s.runs.end(now, !dispatch.JobWaits(job, err), err) }() // once it is stored what becomes of the job
 	switch {
 	case err == nil:
