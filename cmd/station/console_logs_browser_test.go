@@ -61,9 +61,12 @@ end`})
 	o.unfold("error no card")
 	call()
 	o.press("5 new")
-	until(t, "all entries are there, and none is open", func() bool { return len(o.lines()) == 6 })
+	until(t, "all entries are there, and none is open", func() bool { return len(o.lines()) == 4 })
+	o.reads("× 6") // the warnings of both calls
 
 	o.unfold("error no card")
+	o.reads("2 times from")
+	o.enter("the newer one", `(e => (e?.focus(), e))(document.querySelector(".singles button"))`)
 	o.press("ada")
 	o.at("/console/logs?customer=ada")
 	until(t, "the two with this customer are one line", func() bool {

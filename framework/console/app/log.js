@@ -146,12 +146,22 @@ function Rows({ tail, object, again }) {
     ${tail.older.value && html`<p class="pad"><button disabled=${busy} onClick=${more}>Older entries</button></p>`}`;
 }
 
-// together joins neighbours that say the same.
+const flood = 60e3; // ms
+
+// together joins neighbours that say the same. An error or a warning that has come again within a minute joins the newer one over other
+// entries, too: a script that fails at each call mostly logs something before.
 function together(list) {
   const rows = [];
+  const troubles = new Map(); // the last row of each kind
   for (const e of list) {
-    if (rows.length && kindOf(rows.at(-1)[0]) === kindOf(e)) rows.at(-1).push(e);
-    else rows.push([e]);
+    const kind = kindOf(e);
+    const newer = troubles.get(kind);
+    if (rows.length && kindOf(rows.at(-1)[0]) === kind) rows.at(-1).push(e);
+    else if (newer && Date.parse(newer.at(-1).timestamp) - Date.parse(e.timestamp) < flood) newer.push(e);
+    else {
+      rows.push([e]);
+      if (e.level !== 'INFO' && e.level !== 'DEBUG') troubles.set(kind, rows.at(-1));
+    }
   }
   return rows;
 }
