@@ -2,8 +2,10 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"reflect"
 	"slices"
@@ -131,6 +133,9 @@ func rows[T any](list []T, row func(*T) fields) []fields {
 func jsonFields(body []byte, what string, to any) error {
 	var sent map[string]json.RawMessage
 	err := json.Unmarshal(withoutMark(body), &sent)
+	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
+		err = fmt.Errorf("it is a JSON %s, and must be an object", wrong.Value)
+	}
 	if err == nil && !utf8.Valid(body) {
 		err = errors.New("it is not UTF-8")
 	}
@@ -150,11 +155,29 @@ func setFields(to reflect.Value, sent map[string]json.RawMessage) error {
 		if text, ok := sent[name]; f.Anonymous {
 			err = setFields(v, sent)
 		} else if ok {
-			err = json.Unmarshal(text, v.Addr().Interface())
+			err = inField(name, json.Unmarshal(text, v.Addr().Interface()))
 		}
 		if err != nil {
 			return err
 		}
+	}
+	return nil
+}
+
+// inField says in the words of JSON, and not of Go, what is wrong with a field; nil if nothing is.
+func inField(name string, err error) error {
+	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
+		kinds := map[reflect.Kind]string{
+			reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array", reflect.Map: "an object", reflect.Struct: "an object",
+		}
+		want := cmp.Or(kinds[wrong.Type.Kind()], "a whole number")
+		if wrong.Type == reflect.TypeFor[[]byte]() {
+			want = "a string in base64"
+		}
+		return fmt.Errorf("%q has a JSON %s in place of %s", name, wrong.Value, want)
+	}
+	if err != nil {
+		return fmt.Errorf("in %q is %w", name, err)
 	}
 	return nil
 }

@@ -166,6 +166,9 @@ func (w *wantedCall) request(ctx context.Context, site string) (*http.Request, e
 	if err != nil {
 		return nil, err
 	}
+	if w.Bytes != nil && body != nil {
+		return nil, errs.New(errs.Invalid, "bad_body", `A request has "body" or "body_base64", and not both.`)
+	}
 	if w.Bytes != nil {
 		body = w.Bytes
 	}
@@ -212,6 +215,9 @@ func bodyOf(sent json.RawMessage) (body []byte, media string, err error) {
 }
 
 func (w *wantedReply) reply() (host.Reply, error) {
+	if w.Status != 0 && (w.Status < 100 || w.Status > 599) {
+		return host.Reply{}, errs.New(errs.Invalid, "bad_body", `The "status" of a reply is from 100 to 599, not %d.`, w.Status)
+	}
 	body, media, err := bodyOf(w.Body)
 	r := host.Reply{Status: cmp.Or(w.Status, http.StatusOK), Body: body, Error: w.Error}
 	if media == "" && json.Valid(body) {

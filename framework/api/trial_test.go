@@ -26,6 +26,23 @@ func TestTriesEndWithTheirClients(t *testing.T) {
 	}
 }
 
+// TestWrongTries: the error names the field, and says what belongs there.
+func TestWrongTries(t *testing.T) {
+	s := open(t, "a.lua", `function GET() end`)
+	for wrong, want := range map[string]string{
+		`"query": {"a": 1}`:                  `\"query\" has a JSON object in place of a string.`,
+		`"replies": [{"status": "200"}]`:     `\"replies\" has a JSON string in place of a whole number.`,
+		`"body_base64": 1`:                   `\"body_base64\" has a JSON number in place of a string in base64.`,
+		`"draft": "function GET() end"`:      `it is a JSON string, and must be an object.`,
+		`"replies": [{"status": 9999}]`:      `from 100 to 599, not 9999.`,
+		`"body": "a", "body_base64": "Yg=="`: `not both.`,
+	} {
+		if a := s.do("POST", "/try", `{"object_id": "a", `+wrong+`}`); a.StatusCode != http.StatusBadRequest || !strings.Contains(a.body, want) {
+			t.Errorf("%s gives %d %s; want %s", wrong, a.StatusCode, a.body, want)
+		}
+	}
+}
+
 // TestTryUploadWithDraft: a draft gets a file that the object would refuse, also one of a new object, and nothing of it stays.
 func TestTryUploadWithDraft(t *testing.T) {
 	s := open(t, "a.lua", `function GET() end`)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"encoding/json"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -33,6 +34,9 @@ func printCalls(c *call) error {
 				o["error"] = o["code"]
 			}
 			r.Add(cells(withQuery(o), "began", "request_id", "method", "path", "status", "duration_ms", "source_version", "error")...)
+		}
+		if len(answer.Calls) == 0 && !c.is("errors") {
+			fmt.Fprintln(c.ErrOrStderr(), "No call is kept: none came since the station started or the object moved, or its script has object.recorded = false.")
 		}
 		return r.End()
 	}

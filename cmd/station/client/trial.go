@@ -164,7 +164,7 @@ func (c *call) printChanges(t *tried) error {
 			}
 		}
 	}
-	if len(t.State)+len(t.Files)+len(t.Jobs) == 0 && t.Asks != nil {
+	if t.Asks != nil { // the changes so far may be taken back
 		return c.outcome(t)
 	}
 	if len(t.State)+len(t.Files)+len(t.Jobs) == 0 {
