@@ -21,20 +21,19 @@ const (
 // logFailure adds the entry that tells people why a call failed, where the
 // script ran at all. Who made the call reads the whole message; logs have it without credentials.
 func (tx *transaction) logFailure(err error) {
-	e := *errs.From(err)
-	switch e.Kind {
+	switch errs.KindOf(err) {
 	case errs.Refused, errs.Script, errs.Limit, errs.Timeout:
 	default:
 		return
 	}
-	e.Message = recent.HideIn(e.Text(), tx.task.call)
+	e := errs.From(recent.HideError(err, tx.task.call))
 	fields := map[string]any{"code": e.CodeOf()}
 	level := storage.Error
 	if e.Kind == errs.Refused {
 		level = storage.Warning
 		fields["status"] = e.HTTPStatus()
 	} else {
-		tx.tellFailure(&e)
+		tx.tellFailure(e)
 	}
 	if e.Traceback != "" {
 		fields["traceback"] = e.Traceback

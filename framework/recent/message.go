@@ -31,7 +31,7 @@ func HideIn(message string, c *host.Call) string {
 		others := slices.DeleteFunc(all[mostSecrets:], func(secret string) bool { return !strings.Contains(message, secret) })
 		all = all[:mostSecrets+len(others)]
 	}
-	return replacerOf(all).Replace(HidePasswords(message))
+	return HidePasswords(replacerOf(all).Replace(message)) // in this order: the name does not say where a passphrase ends
 }
 
 // HideError is HideIn for an error, which may be nil.

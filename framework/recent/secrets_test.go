@@ -82,6 +82,7 @@ func TestMessagesHaveNoSecrets(t *testing.T) {
 		{host.Call{Form: field("password", "open~sesame")}, "no password=open%7Esesame", "no password=…"},
 		{host.Call{Form: field("password", strings.Repeat("sesame ", 20))}, "not " + host.Clip(strings.Repeat("sesame ", 20), 64), "not …"},
 		{host.Call{Form: slices.Concat(slices.Repeat(field("pwd", "other"), 1000), field("password", "sesame"))}, "no sesame", "no …"},
+		{host.Call{Form: field("password", "open my sesame")}, "no password=open my sesame", "no password=…"},
 		{host.Call{Passwords: []string{"sesame"}}, "no sesame", "no …"},
 		{host.Call{Wildcards: field("token", "sesame")}, "no sesame", "no …"},
 		{host.Call{Job: &host.Job{}, Body: []byte(`{"password":"sesame"}`)}, "no sesame", "no …"},

@@ -119,7 +119,8 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, wa
 	now := s.runs.begin(object, &j, id.NewRequest(), false)
 	c := dispatch.JobCall(object, now.RequestID, &j, waits)
 	job := c.Job
-	err := recent.HideError(s.call(ctx, c), &c)                           // it is kept, listed and sent in alerts
+	// The error is kept, listed and sent in alerts.
+	err := recent.HideError(s.call(ctx, c), &c)
 	defer func() { s.runs.end(now, !dispatch.JobWaits(job, err), err) }() // once it is stored what becomes of the job
 	switch {
 	case err == nil:
