@@ -165,25 +165,22 @@ func TestGrammar(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
-	var all strings.Builder
 	number := 300
 	if tests.All() {
 		number = 1000
 	}
-	for range number {
+	// By chance so many programs may lack a function. A hundred times as many do not.
+	unused := slices.Clone(names)
+	for n := 0; n < number || len(unused) > 0 && n < 100*number; n++ {
 		source := write(randomChoices(random))
 		if _, err := Compile([]byte(source)); err != nil {
 			t.Fatalf("%v\n%s", err, source)
 		}
-		all.WriteString(source)
+		unused = slices.DeleteFunc(unused, func(name string) bool { return strings.Contains(source, name) })
 	}
-	text := all.String()
-	for _, name := range names {
-		if !strings.Contains(text, name) {
-			t.Errorf("no program uses %s", name)
-		}
+	if len(unused) > 0 {
+		t.Errorf("no program uses %v", unused)
 	}
-	t.Logf("%d bytes each", len(text)/number)
 	if source := write([]byte("same")); source != write([]byte("same")) {
 		t.Error("the same bytes gave two programs")
 	}
