@@ -107,9 +107,9 @@ func (x *exchange) changesQuery(p args) (q host.ChangesQuery, err error) {
 	if len(q.Objects) > maxNamed {
 		return q, errs.New(errs.Invalid, "bad_parameter", `"object" has up to %d ids, separated by commas.`, maxNamed)
 	}
-	logs, wanted := p["logs"]
-	if wanted && logs != "true" {
-		return q, errs.New(errs.Invalid, "bad_parameter", `"logs" is true, or absent.`)
+	wanted, err := wants(p, "logs")
+	if err != nil {
+		return q, err
 	}
 	filter, err := logsQuery("", p, "object", changesParams)
 	if err != nil {
