@@ -1,7 +1,6 @@
 package recent
 
 import (
-	"net/url"
 	"slices"
 	"strings"
 
@@ -56,9 +55,8 @@ func hideInQuery(secrets *strings.Replacer, query string) string {
 	return strings.Join(parts, "&")
 }
 
-// fieldOf decodes a part of a query. A value that is not escaped properly is empty: the station has refused such a call.
+// fieldOf decodes a part of a query.
 func fieldOf(pair string) host.Field {
-	name, escaped, _ := strings.Cut(pair, "=")
-	value, _ := url.QueryUnescape(escaped)
-	return host.Field{Name: unescape(name), Value: value}
+	name, value, _ := strings.Cut(strings.ReplaceAll(pair, "+", " "), "=")
+	return host.Field{Name: unescape(name), Value: unescape(value)}
 }

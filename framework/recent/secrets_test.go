@@ -94,6 +94,16 @@ func TestMessagesHaveNoSecrets(t *testing.T) {
 	}
 }
 
+// TestPasswordTwiceInAQuery: the station takes a query with a stray %, so its password must be found, too.
+func TestPasswordTwiceInAQuery(t *testing.T) {
+	c := recent.New(recent.DefaultLimit)
+	var l recent.List
+	add(c, &l, 200, host.Call{RawQuery: "password=100%+sure&again=100%+sure"})
+	if got, want := c.Of(&l, "")[0].Query, "password=…&again=…"; got != want {
+		t.Errorf("the query is shown as %s, want %s", got, want)
+	}
+}
+
 func TestNamesOfSecrets(t *testing.T) {
 	for _, name := range []string{
 		"Password", "passwort2", "user[new_pass]", "userpass", "mot_de_passe", "pw", "userPW", "PIN", "userPin", "pin_code", "api-key", "apikey", "APIKey",
