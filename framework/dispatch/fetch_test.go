@@ -36,14 +36,14 @@ function PUT() state.incr("count") end
 function POST(request)
   local count = state.get("count") or 0
   if request.how == "call" then objects.call("other", "PUT") end
-  local answer = http.fetch{ url = "https://a.example", body = "x" }
+  local answer = http.fetch{ url = "https://a.example", body = "x", idempotent = true }
   if request.how ~= "read" then state.set("count", count + tonumber(answer.body)) end
   return { count = count }
 end`
 
-// TestFetchHoldsUpNobody: while a call waits for an answer others read and change the object. Then it runs again, and
-// gets the first answer.
-func TestFetchHoldsUpNobody(t *testing.T) {
+// While a call waits for the response to an idempotent request, other calls read and change the object. The call is then
+// rerun, and gets the first response.
+func TestIdempotentFetchBlocksNoWriter(t *testing.T) {
 	p := newPartner()
 	s := newStationWith(t, storagetest.NewMemory(), dispatch.Options{Station: "s1", Limits: patient(), Outgoing: p})
 	s.put(t, "c", fetching)
@@ -117,7 +117,7 @@ func TestFetchOfOthers(t *testing.T) {
 	}
 }
 
-// TestFetchAfterACall: a call that has changed another object runs once, so it keeps its turn.
+// A call that has changed another object cannot be rerun, so it holds the write lock during any request.
 func TestFetchAfterACall(t *testing.T) {
 	p := newPartner()
 	s := newStationWith(t, storagetest.NewMemory(), dispatch.Options{Station: "s1", Limits: patient(), Outgoing: p})
@@ -125,6 +125,9 @@ func TestFetchAfterACall(t *testing.T) {
 	s.put(t, "other", fetching)
 	slow := s.start("c", "POST", how("call"))
 	_ = await(t, p.asked)
+	if n := s.mustCount(t, "c", "GET"); n != 0 {
+		t.Errorf("a read during the request got %d, want 0", n)
+	}
 	next := s.start("c", "PUT")
 	until(t, "the next call waits", func() bool { st, err := s.Status("c"); return err == nil && st.Queued == 1 })
 	p.answer <- "10"

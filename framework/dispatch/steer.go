@@ -2,6 +2,7 @@ package dispatch
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/host"
@@ -15,6 +16,7 @@ import (
 // whether something is just being sent for a job, which nobody can take back. Errors are those of a call; errs.NotFound; errs.Conflict.
 func (d *Dispatcher) SteerJob(ctx context.Context, order host.JobOrder, sends func(jobs.Job) bool) (j jobs.Job, err error) {
 	_, err = d.operate(ctx, order.Object, order.RequestID, func(_ context.Context, tx *transaction) (done, error) {
+		tx.removeReplacedJobs()
 		if j, err = tx.find(order); err != nil {
 			return done{}, err
 		}
@@ -37,51 +39,93 @@ func (d *Dispatcher) SteerJob(ctx context.Context, order host.JobOrder, sends fu
 	return j, err
 }
 
-// mostRetried is how many jobs RetryJobs runs at most.
-const mostRetried = 1000
-
-// RetryJobs has all jobs run now that have failed, for good or so far, except those that are just being sent. It says how many.
-func (d *Dispatcher) RetryJobs(ctx context.Context, name id.Object, requestID string, sends func(jobs.Job) bool) (n int, err error) {
-	_, err = d.operate(ctx, name, requestID, func(_ context.Context, tx *transaction) (done, error) {
-		if tx.live().info.Due == storage.Held {
-			return done{}, HeldJobsError(name)
-		}
-		var failed []jobs.Job
-		tx.live().eachJob(func(j jobs.Job) bool {
-			if j.Error != "" && !sends(j) {
-				failed = append(failed, j)
+// RetryJobs runs all jobs now whose last attempt failed, except those that are being sent. They run in the order in
+// which they were planned. It returns their number, and after an error the number so far.
+func (d *Dispatcher) RetryJobs(ctx context.Context, name id.Object, requestID string, sends func(jobs.Job) bool) (int, error) {
+	var due time.Time
+	return d.changeJobs(ctx, name, requestID, jobBatch{
+		message: "failed jobs started",
+		runs:    true,
+		selects: func(j jobs.Job) bool { return j.Error != "" && !sends(j) },
+		change: func(tx *transaction, j jobs.Job) {
+			// Jobs that are due at the same time run in the order of their names, so each gets a time of its own.
+			due = due.Add(time.Microsecond)
+			if now := time.Now(); now.After(due) {
+				due = now
 			}
-			return len(failed) < mostRetried
-		})
-		now := time.Now()
-		for i := range failed {
-			tx.drop(failed[i].Key())
-			again := failed[i].Now(now)
-			tx.keep(&again)
-		}
-		n = len(failed)
-		return done{"failed jobs started", map[string]any{"jobs": n}}, nil
+			tx.drop(j.Key())
+			j = j.Now(due)
+			tx.keep(&j)
+		},
 	})
-	return n, err
 }
 
-// CancelFailedJobs removes all jobs that failed for good, and says how many.
-func (d *Dispatcher) CancelFailedJobs(ctx context.Context, name id.Object, requestID string) (n int, err error) {
-	_, err = d.operate(ctx, name, requestID, func(_ context.Context, tx *transaction) (done, error) {
-		var failed []string // at most mostFailed
-		tx.live().eachJob(func(j jobs.Job) bool {
-			if j.GaveUp {
-				failed = append(failed, j.Key())
-			}
-			return true
-		})
-		for _, key := range failed {
-			tx.drop(key)
-		}
-		n = len(failed)
-		return done{"failed jobs cancelled", map[string]any{"jobs": n}}, nil
+// CancelFailedJobs removes all jobs that failed permanently. It returns their number, and after an error the number so far.
+func (d *Dispatcher) CancelFailedJobs(ctx context.Context, name id.Object, requestID string) (int, error) {
+	return d.changeJobs(ctx, name, requestID, jobBatch{
+		message: "failed jobs cancelled",
+		selects: func(j jobs.Job) bool { return j.GaveUp },
+		change:  func(tx *transaction, j jobs.Job) { tx.drop(j.Key()) },
 	})
-	return n, err
+}
+
+// jobBatch is an operator's change of many jobs.
+type jobBatch struct {
+	message string // for the object's log
+	runs    bool   // the change starts the jobs, which is an error while they are paused
+	selects func(jobs.Job) bool
+	change  func(*transaction, jobs.Job)
+}
+
+// jobRef identifies a stored job without holding its payload.
+type jobRef struct {
+	key, runKey string
+	planned     time.Time
+}
+
+// changeJobs applies a batch to the jobs that it selects at the start, in the order in which they were planned. Failed
+// jobs can fill the whole state, so it uses as many commits as Limits.Staged requires.
+func (d *Dispatcher) changeJobs(ctx context.Context, name id.Object, requestID string, b jobBatch) (total int, err error) {
+	var left []jobRef
+	for first := true; first || len(left) > 0; first = false {
+		n := 0
+		_, err := d.operate(ctx, name, requestID, func(_ context.Context, tx *transaction) (done, error) {
+			if b.runs && tx.live().info.Due == storage.Held {
+				return done{}, HeldJobsError(name)
+			}
+			if first {
+				tx.removeReplacedJobs()
+				left = tx.live().selectJobs(b.selects)
+			}
+			for size := 0; len(left) > 0 && size < d.Limits.Staged; left = left[1:] {
+				ref := left[0]
+				if j, found := tx.live().job(ref.key, ref.runKey); found && b.selects(j) {
+					value, _ := tx.Get(ref.key)
+					size += len(value) + 2*(len(ref.key)+changeOverhead)
+					b.change(tx, j)
+					n++
+				}
+			}
+			return done{b.message, map[string]any{"jobs": n}}, nil
+		})
+		if err != nil {
+			return total, err
+		}
+		total += n
+	}
+	return total, nil
+}
+
+// selectJobs returns the jobs that match, in the order in which they were planned.
+func (l *live) selectJobs(matches func(jobs.Job) bool) (refs []jobRef) {
+	l.eachJob(func(j jobs.Job) bool {
+		if matches(j) {
+			refs = append(refs, jobRef{j.Key(), j.RunKey(), j.Planned()})
+		}
+		return true
+	})
+	slices.SortStableFunc(refs, func(a, b jobRef) int { return a.planned.Compare(b.planned) })
+	return refs
 }
 
 // HeldJobsError says why the jobs of an imported object do not run.
@@ -89,13 +133,12 @@ func HeldJobsError(name id.Object) error {
 	return errs.New(errs.Conflict, "jobs_stopped", "The object %q was imported, and runs no job until you say \"station jobs resume %[1]s\".", name)
 }
 
-// find gives the job that an order is about. Of several that failed for good it is the newest.
+// find returns the job that an order refers to.
 func (tx *transaction) find(order host.JobOrder) (jobs.Job, error) {
 	var named, calling []jobs.Job
-	others, waits := 0, false // jobs of that name for another action; one waits
+	others := 0 // jobs of that name for another action
 	tx.live().eachJob(func(j jobs.Job) bool {
 		fits := order.Action == host.CancelJob && (j.Schedule == nil || j.GaveUp) || order.Action != host.CancelJob && j.GaveUp == (order.Action == host.RetryJob)
-		waits = waits || j.Name == order.Name && !j.GaveUp
 		switch {
 		case j.Name != order.Name && j.Does() != order.Name:
 		case !fits:
@@ -108,14 +151,8 @@ func (tx *transaction) find(order host.JobOrder) (jobs.Job, error) {
 		return true
 	})
 	switch {
-	case len(named) > 0 && order.Action == host.CancelJob:
-		return named[0], nil // one that waits stands before those that failed
 	case len(named) > 0:
-		found := named[len(named)-1]
-		if found.GaveUp && waits {
-			return found, errs.New(errs.Conflict, "other_job", "A newer job %q waits: run or cancel that one.", found.Name)
-		}
-		return found, nil
+		return named[0], nil
 	case len(calling) == 1:
 		return calling[0], nil
 	case len(calling) > 1:

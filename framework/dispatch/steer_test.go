@@ -55,8 +55,12 @@ function broken() error("no") end`)
 	}
 	steer(host.RunJob, "bad", "", errs.Conflict) // it has failed for good
 	schedule("bad", "work")
-	steer(host.RetryJob, "bad", "", errs.Conflict) // there would be two of the name
+	steer(host.RetryJob, "bad", "", errs.Conflict) // the job with this name is waiting
 	steer(host.CancelJob, "bad", "bad", 0)
+	steer(host.RetryJob, "broken", "", errs.NotFound) // the newer job has replaced the failed one
+	schedule("bad", "broken")
+	steer(host.RunJob, "bad", "bad", 0)
+	s.runDue(t, "a")
 	steer(host.RetryJob, "broken", "bad", 0)
 	if ran := s.runDue(t, "a"); len(ran) != 1 || ran[0] != "bad failed" {
 		t.Errorf("ran %q", ran)

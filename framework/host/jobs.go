@@ -29,7 +29,7 @@ const (
 	JobsWaiting JobsState = "waiting"
 )
 
-// MaxListed is how many waiting jobs of an object are counted and listed.
+// MaxListed limits the waiting jobs of an object that are counted and listed, and the failed jobs that are listed.
 const MaxListed = 1000
 
 // JobList is what an object does by itself, in detail.

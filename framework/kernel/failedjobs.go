@@ -96,12 +96,11 @@ func (f *failedJobs) look(ctx context.Context, h *Host, o *storage.ObjectInfo) e
 	seen := f.before[o.Object]
 	if seen.incarnation != o.Incarnation || seen.sequence != o.Sequence {
 		seen = jobsSeen{incarnation: o.Incarnation, sequence: o.Sequence}
-		_, err := h.eachJob(ctx, storage.StateQuery{Object: o.Object, Prefix: jobs.FailedPrefix, Limit: host.MaxListed}, func(j *jobs.Job) bool {
+		err := h.eachFailedJob(ctx, o.Object, func(j *jobs.Job) {
 			if seen.failed++; seen.failed == 1 {
 				seen.since = j.Due
 			}
 			seen.what, seen.why = quoted(title(j)), quoted(j.Error)
-			return true
 		})
 		if errs.Is(err, errs.Corrupt) { // its calls say so, and it must not hide the others
 			err = nil

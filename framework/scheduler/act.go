@@ -57,6 +57,9 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 	due, err := s.Dispatch.DueJobs(ctx, object)
 	if err != nil {
 		s.Log.Debug("jobs wait", "object", object, "error", err)
+		if errs.Is(err, errs.Timeout) { // behind the write lock, which is no reason to back off
+			return false, later
+		}
 		return false, stuck
 	}
 	var waiting []<-chan progress
@@ -74,15 +77,17 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 		switch {
 		case ctx.Err() != nil:
 			return true, stuck
+		case s.sends.holds(object, j.Name): // an older job with this name has to finish first
+			now = later
 		case s.notes.ranBefore(object, j.Key()):
-			return true, s.interrupted(ctx, object, j.Key())
+			return true, s.interrupted(ctx, object, &j)
 		case j.Sends():
 			if !s.send(ctx, object, j) {
 				now = later
 			}
 		default:
 			end, waits := make(chan progress, 1), make(chan struct{})
-			go func() { end <- s.runOne(ctx, object, j, sync.OnceFunc(func() { close(waits) })) }()
+			go func() { end <- s.runOne(ctx, object, j, time.Time{}, sync.OnceFunc(func() { close(waits) })) }()
 			select {
 			case now = <-end:
 			case <-waits:
@@ -100,8 +105,8 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 	return len(due) > 0, how
 }
 
-// runOne runs a job. It calls waits if that waits for another server.
-func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, waits func()) progress {
+// runOne calls the function of a job and records a failure. started and waits are as in host.Job.
+func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, started time.Time, waits func()) progress {
 	if j.Killed > 0 {
 		select {
 		case s.alone <- struct{}{}:
@@ -119,6 +124,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, wa
 	now := s.runs.begin(object, &j, id.NewRequest(), false)
 	c := dispatch.JobCall(object, now.RequestID, &j, waits)
 	job := c.Job
+	job.Started = started
 	// The error is kept, listed and sent in alerts.
 	err := recent.HideError(s.call(ctx, c), &c)
 	defer func() { s.runs.end(now, !dispatch.JobWaits(job, err), err) }() // once it is stored what becomes of the job
@@ -132,7 +138,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, wa
 		s.Log.Debug("a job waits", "object", object, "job", j.Name, "error", err)
 		return later
 	}
-	_, failed := s.Dispatch.ChangeJob(context.WithoutCancel(ctx), object, job.Key, func(j jobs.Job) (*jobs.Job, storage.Entry) {
+	_, failed := s.record(ctx, object, &j, func(j jobs.Job) (*jobs.Job, storage.Entry) {
 		next := j.Again(time.Now(), errs.From(err).Text(), 0)
 		return &next, storage.Entry{}
 	})
@@ -140,6 +146,30 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, wa
 		return stuck
 	}
 	return done
+}
+
+// record stores the result of an attempt with dispatch.Dispatcher.ChangeJob. Without it the attempt would be repeated,
+// so it retries while the object is locked or busy or its storage is down. It tries once even if ctx has ended.
+func (s *Scheduler) record(
+	ctx context.Context, object id.Object, j *jobs.Job, change func(jobs.Job) (*jobs.Job, storage.Entry),
+) (found bool, err error) {
+	for {
+		found, err = s.Dispatch.ChangeJob(context.WithoutCancel(ctx), object, j, change)
+		if !isTemporary(err) || ctx.Err() != nil || !s.Here(object) {
+			return found, err
+		}
+		if !errs.Is(err, errs.Timeout) {
+			sleep(ctx, firstPause)
+		}
+	}
+}
+
+func isTemporary(err error) bool {
+	switch errs.KindOf(err) {
+	case errs.Timeout, errs.Busy, errs.Unavailable, errs.Unknown, errs.OutOfSequence:
+		return true
+	}
+	return false
 }
 
 // call calls the function of a job. If ctx ends, a call that has begun goes on.
@@ -162,10 +192,10 @@ func (s *Scheduler) call(ctx context.Context, c host.Call) error {
 }
 
 // interrupted notes in a job that the station was killed while it ran.
-func (s *Scheduler) interrupted(ctx context.Context, object id.Object, key string) progress {
-	_, err := s.Dispatch.ChangeJob(ctx, object, key, func(j jobs.Job) (*jobs.Job, storage.Entry) {
+func (s *Scheduler) interrupted(ctx context.Context, object id.Object, job *jobs.Job) progress {
+	_, err := s.Dispatch.ChangeJob(ctx, object, job, func(j jobs.Job) (*jobs.Job, storage.Entry) {
 		next, note := j.Interrupted(time.Now()), storage.Entry{}
-		if next.Key() != key {
+		if next.Key() != job.Key() {
 			s.Log.Error("a job does not run for now, since the station was killed each time it ran", "object", object, "job", j.Name, "times", next.Killed)
 			note = storage.Entry{Level: storage.Error, Message: "the job " + j.Name + " does not run for now, since the station was killed each time it ran"}
 		}

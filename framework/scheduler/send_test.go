@@ -77,16 +77,19 @@ function GET() return tostring(state.get("worked")) end`
 // acting is an object that acts by itself, with what it sends through.
 type acting struct {
 	*dispatch.Dispatcher
-	store disk
-	call  func(method string) string
-	stop  func() // ends the scheduler
+	source dispatch.Source
+	store  disk
+	call   func(method string) string
+	stop   func() // ends the scheduler
 }
 
 func act(t *testing.T, source string, sender scheduler.Sender) acting {
 	t.Helper()
+	limits := dispatch.DefaultLimits()
+	limits.Staged, limits.State = 256<<10, 1<<20 // small enough for tests to reach
 	store := disk{&storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}}
 	s, log := scheduler.New(), slog.New(slog.DiscardHandler)
-	d := dispatch.New(dispatch.Options{Station: "s1", Store: store, Clock: hlc.NewClock(time.Now, 0), Log: log, Limits: dispatch.DefaultLimits(), Jobs: s, Outgoing: sender})
+	d := dispatch.New(dispatch.Options{Station: "s1", Store: store, Clock: hlc.NewClock(time.Now, 0), Log: log, Limits: limits, Jobs: s, Outgoing: sender})
 	t.Cleanup(func() {
 		if err := d.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -97,7 +100,8 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 		t.Fatal(err)
 	}
 	p.Settings.Outgoing = outgoing.Settings{SMTP: "smtp://example.com", MailRate: 100}
-	d.Serve("a", dispatch.Source{Version: 1, Program: script{p}})
+	served := dispatch.Source{Version: 1, Program: script{p}}
+	d.Serve("a", served)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
 	go func() {
@@ -109,7 +113,7 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 		<-ended
 	}
 	t.Cleanup(stop)
-	return acting{d, store, func(method string) string {
+	return acting{d, served, store, func(method string) string {
 		r, err := d.Invoke(context.Background(), host.Call{Object: "a", Method: method})
 		if err != nil {
 			t.Fatal(err)

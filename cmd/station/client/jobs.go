@@ -119,7 +119,7 @@ func listObjectJobs(c *call) error {
 		r.Add(cells(j, "state", "name", "does", "due", "", "duration_seconds", "request_id", "error")...)
 	}
 	if l.More {
-		fmt.Fprintln(c.ErrOrStderr(), "station: more jobs wait, which are due later")
+		fmt.Fprintln(c.ErrOrStderr(), "station: the list shows only the first 1,000 waiting and the first 1,000 failed jobs")
 	}
 	return r.End()
 }

@@ -134,7 +134,7 @@ function List({ id, schedules }) {
     <${Stopped} id=${id} jobs=${jobs} />
     ${!sorted.length && !jobs.ended.length && html`<${NoJobs} />`}
     ${part('Jobs', false)}${part('Schedules', true)}
-    ${jobs.jobs_cut && html`<p class="pad quiet">These are the first 1,000 jobs.</p>`}
+    ${jobs.jobs_cut && html`<p class="pad quiet">Only the first 1,000 waiting and the first 1,000 failed jobs are shown.</p>`}
     ${jobs.ended.length > 0 && html`<${Table} title="Last runs">${jobs.ended.map(run => html`<${Run} key=${run.request_id + run.began} run=${run} />`)}<//>`}
   </div>`;
 }
