@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/emersion/go-sasl"
@@ -30,6 +31,8 @@ type mailServer struct {
 	mu     sync.Mutex
 	refuse int // so many more mails
 	taken  int
+
+	deferred atomic.Bool // see Rcpt
 }
 
 // startMailServer runs a server for a user with mailPassword. The caller closes it.
@@ -48,6 +51,7 @@ func startMailServer(folder string, refuse int) (*mailServer, error) {
 type mailSession struct {
 	s     *mailServer
 	known bool
+	to    []string // accepted recipients
 }
 
 func (m *mailSession) AuthMechanisms() []string { return []string{sasl.Plain} }
@@ -68,9 +72,20 @@ func (m *mailSession) Mail(string, *smtp.MailOptions) error {
 	return nil
 }
 
-func (m *mailSession) Rcpt(string, *smtp.RcptOptions) error { return nil }
-func (m *mailSession) Reset()                               {}
-func (m *mailSession) Logout() error                        { return nil }
+// Rcpt rejects gone@example.com permanently, and defers full@example.com once.
+func (m *mailSession) Rcpt(to string, _ *smtp.RcptOptions) error {
+	switch {
+	case to == "gone@example.com":
+		return &smtp.SMTPError{Code: 550, Message: "No such user"}
+	case to == "full@example.com" && !m.s.deferred.Swap(true):
+		return &smtp.SMTPError{Code: 452, Message: "Mailbox is full"}
+	}
+	m.to = append(m.to, to)
+	return nil
+}
+
+func (m *mailSession) Reset()        { m.to = nil }
+func (m *mailSession) Logout() error { return nil }
 
 func (m *mailSession) Data(r io.Reader) error {
 	text, err := io.ReadAll(r)
@@ -84,6 +99,7 @@ func (m *mailSession) Data(r io.Reader) error {
 		return &smtp.SMTPError{Code: 451, Message: "Come back later"}
 	}
 	m.s.taken++
+	text = append([]byte("Envelope-To: "+strings.Join(m.to, " ")+"\r\n"), text...)
 	name := filepath.Join(m.s.folder, fmt.Sprintf("%d.eml", m.s.taken))
 	return errors.Join(os.WriteFile(name+".new", text, 0o600), os.Rename(name+".new", name))
 }

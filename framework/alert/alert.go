@@ -24,6 +24,8 @@ const (
 	// takeover is how long a station waits until it tells in place of another one, or after its start. Until then it learns what
 	// others have told.
 	takeover = 3 * Every
+	// rejectedPause is the time until the next attempt after every recipient has rejected an alert.
+	rejectedPause = 15 * time.Minute
 )
 
 // Options say who is told what. All are required.
@@ -41,6 +43,7 @@ type Options struct {
 type Alerts struct {
 	Options
 	tells time.Time // since when this station tells; zero if another one does
+	retry time.Time // no alert is sent before this time; see rejectedPause
 
 	sending  sync.WaitGroup // of messages to all
 	outdated func()         // ends the attempts to send the last message; nil before the first one
@@ -100,7 +103,7 @@ func (a *Alerts) look(ctx context.Context) {
 		a.tells = now
 	}
 	next, news := memory.judge(now, &summary)
-	if news != nil && now.Sub(a.tells) >= takeover && a.deliver(ctx, news) {
+	if news != nil && now.Sub(a.tells) >= takeover && !now.Before(a.retry) && a.deliver(ctx, news) {
 		next = next.after(news, now)
 	}
 	a.keep(next)

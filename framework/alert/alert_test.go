@@ -31,7 +31,9 @@ type inbox struct {
 	hook, smtp string // their URLs
 
 	mu           sync.Mutex
-	refuse       int // so many more messages to the chat
+	refuse       int  // so many more messages to the chat
+	reject       bool // the chat responds with 400
+	rejected     int
 	chat, letter []string
 }
 
@@ -45,6 +47,11 @@ func newInbox(t *testing.T) *inbox {
 		var sent map[string]string
 		if err := json.NewDecoder(r.Body).Decode(&sent); err != nil || len(sent) != 1 || r.URL.Path != "/"+secret || r.Header.Get("Content-Type") != "application/json" {
 			t.Errorf("the chat got %v at %s: %v", sent, r.URL.Path, err)
+		}
+		if in.reject {
+			in.rejected++
+			http.Error(w, "channel_is_archived: "+r.URL.Path, http.StatusBadRequest)
+			return
 		}
 		if in.refuse > 0 {
 			if in.refuse--; in.refuse%2 == 0 {
@@ -347,6 +354,24 @@ func TestAlertsThatGetLost(t *testing.T) {
 		if text := w.log.String(); !strings.Contains(text, "the answer has the status 502") || !strings.Contains(text, "malformed HTTP response") || !strings.Contains(text, "to=http://127.0.0.1:") {
 			t.Errorf("the log says\n%s", text)
 		}
+	})
+}
+
+// TestRejectedAlert checks that a rejected alert is logged with the reason, and is retried only after a long pause.
+func TestRejectedAlert(t *testing.T) {
+	inWorld(t, func(w *world) {
+		w.to, w.in.reject = []string{w.in.hook}, true
+		w.start("s1")
+		w.pass(rejectedPause, "shop")
+		w.in.mu.Lock()
+		rejected := w.in.rejected
+		w.in.reject = false
+		w.in.mu.Unlock()
+		if rejected != 1 || !strings.Contains(w.log.String(), "status 400: channel_is_archived") {
+			t.Errorf("the alert was sent %d times, and the log says\n%s", rejected, w.log.String())
+		}
+		w.pass(rejectedPause, "shop")
+		w.want(shopFails)
 	})
 }
 

@@ -19,79 +19,103 @@ import (
 // pauses are those between the attempts to deliver a message.
 var pauses = []time.Duration{5 * time.Second, time.Minute, 5 * time.Minute}
 
+// outcome is the result of sending a message to one recipient.
+type outcome int
+
+const (
+	delivered outcome = iota
+	failed            // a later attempt may succeed
+	rejected          // the recipient refuses the message permanently
+)
+
 // deliver sends a message to all, and reports whether anybody has got it, as soon as that is known: others may take minutes, in which
 // something else turns bad. They get this message until there is a newer one. If nobody gets it, the next look makes a new one.
+// If every recipient rejects it, the next one waits for rejectedPause.
 func (a *Alerts) deliver(ctx context.Context, m *message) (got bool) {
 	if a.outdated != nil {
 		a.outdated()
 	}
 	ctx, a.outdated = context.WithCancel(ctx)
-	results := make(chan bool, len(a.To))
+	results := make(chan outcome, len(a.To))
 	unique := id.NewRequest()
 	for _, to := range a.To {
 		a.sending.Go(func() { results <- a.insist(ctx, to, m, unique) })
 	}
+	allRejected := true
 	for range a.To {
-		if <-results {
+		result := <-results
+		if result == delivered {
 			return true
 		}
+		allRejected = allRejected && result == rejected
+	}
+	if allRejected {
+		a.retry = time.Now().Add(rejectedPause)
 	}
 	return false
 }
 
 // insist sends a message until it is taken, a few times at most.
-func (a *Alerts) insist(ctx context.Context, to string, m *message, unique string) bool {
+func (a *Alerts) insist(ctx context.Context, to string, m *message, unique string) outcome {
 	for i := 0; ; i++ {
-		again, err := a.send(ctx, to, m, unique)
+		again, after, err := a.send(ctx, to, m, unique)
 		switch {
 		case err == nil:
 			a.Log.Info("an alert was sent", "to", Hide(to), "alert", m.title)
-			return true
+			return delivered
 		case ctx.Err() != nil:
-			return false
+			return failed
 		case !again || i == len(pauses):
 			a.Log.Error("an alert was not delivered", "to", Hide(to), "alert", m.title, "error", err)
-			return false
+			if again {
+				return failed
+			}
+			return rejected
 		}
-		a.Log.Warn("an alert was not delivered yet; trying again", "to", Hide(to), "wait", pauses[i], "error", err)
+		wait := min(max(pauses[i], after), pauses[len(pauses)-1]) // capped, because health checks pause until deliver returns
+		a.Log.Warn("an alert was not delivered yet; trying again", "to", Hide(to), "wait", wait, "error", err)
 		select {
 		case <-ctx.Done():
-		case <-time.After(pauses[i]):
+		case <-time.After(wait):
 		}
 	}
 }
 
-// send sends a message once. again says whether it may get through later.
-func (a *Alerts) send(ctx context.Context, to string, m *message, unique string) (again bool, err error) {
+// send sends a message once. again says whether it may get through later, and after is the delay that the recipient requests.
+func (a *Alerts) send(ctx context.Context, to string, m *message, unique string) (again bool, after time.Duration, err error) {
 	title := string(a.Station) + ": " + m.title
 	if !IsURL(to) {
 		err := a.Outgoing.Mail(ctx, &outgoing.Mail{To: []string{to}, Subject: title, Text: m.title + "\n\n" + m.text}, unique)
-		return !errs.Is(err, errs.Invalid), err
+		return !errs.Is(err, errs.Invalid), 0, err
 	}
 	at, err := url.Parse(to)
 	if err != nil {
-		return false, errors.New("the URL cannot be read") // err shows it
+		return false, 0, errors.New("the URL cannot be read") // err shows it
 	}
 	port := cmp.Or(at.Port(), map[string]string{"http": "80", "https": "443"}[at.Scheme])
 	client, err := outgoing.New(outgoing.Settings{Allow: []string{net.JoinHostPort(at.Hostname(), port)}, Secrets: map[string]string{"alerts": to}})
 	if err != nil {
-		return false, err
+		return false, 0, err
 	}
 	defer client.Close()
 	// Slack, Mattermost and Google Chat take this field, and the last one no other.
 	body, err := json.Marshal(map[string]string{"text": strings.TrimSpace(title + "\n" + m.text)})
 	if err != nil {
-		return false, err
+		return false, 0, err
 	}
 	answer := client.Do(ctx, &outgoing.Request{
 		Method: http.MethodPost, URL: outgoing.Text{{Secret: "alerts"}}, Body: outgoing.Plain(string(body)),
 		Header: []outgoing.Field{{Name: "Content-Type", Value: outgoing.Plain("application/json")}},
 	})
-	if why := answer.Failure(); why != "" {
-		again, _ := answer.Again()
-		return again, errors.New(why)
+	why := answer.Failure()
+	if why == "" {
+		return false, 0, nil
 	}
-	return false, nil
+	if len(at.Path) > 1 { // the client hides only long paths, but the name of an ntfy topic can be short
+		why = strings.ReplaceAll(why, at.Path, "/(hidden)")
+	}
+	again, after = answer.Again()
+	return again, after, errors.New(why)
 }
 
 // IsURL reports whether alerts to an address are HTTP requests, and not mails.

@@ -1,10 +1,12 @@
 package outgoing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/mail"
+	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -30,6 +32,19 @@ func (m *Mail) Check() error {
 	return err
 }
 
+// DropInvalidReplyTo clears ReplyTo if it is not a valid address, and returns the reason. It returns nil if m is unchanged.
+func (m *Mail) DropInvalidReplyTo() error {
+	if m.ReplyTo == "" {
+		return nil
+	}
+	_, err := address(m.ReplyTo)
+	if err != nil {
+		m.ReplyTo = ""
+		return fmt.Errorf("reply_to is %w", err)
+	}
+	return nil
+}
+
 // message gives the mail as it is sent. It has the same Message-ID whenever id is the same.
 func (m *Mail) message(from, id string) (*gomail.Msg, error) {
 	sender, err := address(from)
@@ -44,6 +59,9 @@ func (m *Mail) message(from, id string) (*gomail.Msg, error) {
 		if to[i], err = address(text); err != nil {
 			return nil, fmt.Errorf("to has %w", err)
 		}
+	}
+	if !utf8.ValidString(m.Subject) {
+		return nil, errors.New("subject is not UTF-8; to shorten it, use utf8.sub instead of string.sub")
 	}
 	if hasControl(m.Subject) || len(m.Subject) > longestHeader {
 		return nil, fmt.Errorf("subject must be one line of at most %d bytes", longestHeader)
@@ -108,7 +126,8 @@ var connections = make(chan struct{}, 4)
 // Mail sends a mail. One that is sent again with the same id can be recognized. It returns when ctx ends, or after a minute.
 //
 // Errors: errs.Invalid for a mail that is wrong or that the server refuses for good. errs.Unavailable if it may be sent later;
-// the server may have it already if the connection broke at the end.
+// the server may have it already if the connection broke at the end. Each recipient succeeds or fails separately: the error
+// is errs.Unavailable while any of them can be retried, and a *RecipientError if the attempt has changed m's progress.
 func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 	if s.SMTP == "" {
 		return errs.New(errs.Unavailable, "", "The station has no mail server any more: set the variable STATION_SMTP, or smtp in station.hcl.")
@@ -138,13 +157,18 @@ func (s server) deliver(ctx context.Context, m *Mail, from, id string) error {
 	if isASCII(message.GetFrom()[0].Address + strings.Join(message.GetToString(), "")) {
 		options = append(options, gomail.WithoutSMTPUTF8()) // else servers that do not know it could not pass the mail on
 	}
-	if err = s.send(ctx, message, options...); err == nil {
-		return nil
+	recipients, err := message.GetRecipients() // in the order of m.To
+	if err != nil {
+		return errs.New(errs.Invalid, "", "The mail cannot be sent: %s", err)
 	}
-	kind, what := errs.Unavailable, "has not taken"
-	if refusal, ok := errors.AsType[*gomail.SendError](err); ok && refusal.ErrorCode() >= 500 {
-		kind, what = errs.Invalid, "refuses"
+	envelope := map[string]string{}
+	var unique []string
+	for _, to := range m.pending() {
+		envelope[to] = recipients[slices.Index(m.To, to)]
+		if !slices.Contains(unique, envelope[to]) {
+			unique = append(unique, envelope[to])
+		}
 	}
-	why, _, _ := strings.Cut(err.Error(), ", affected message ID: ") // which is the library's, and helps nobody
-	return errs.New(kind, "", "The mail server %s %s the mail: %s", s.host, what, s.hide(strings.TrimPrefix(why, "send failed: ")))
+	refused, err := s.send(ctx, message, unique, options...)
+	return s.outcome(*m, func(to string) error { return cmp.Or(refused[envelope[to]], err) })
 }

@@ -15,6 +15,7 @@ import (
 	"net"
 	"net/http/httptest"
 	"net/mail"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -314,8 +315,9 @@ func TestMailAgain(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	reason := regexp.MustCompile(`to ann@example.org: \d+ .*Not now`)
 	for _, kind := range []errs.Kind{errs.Invalid, errs.Unavailable, errs.Unavailable} {
-		if err := s.deliver(t.Context(), &hello, "shop@example.com", "1"); !errs.Is(err, kind) || !strings.HasSuffix(err.Error(), `Not now", affected recipient(s): <ann@example.org>`) {
+		if err := s.deliver(t.Context(), &hello, "shop@example.com", "1"); !errs.Is(err, kind) || !reason.MatchString(err.Error()) {
 			t.Errorf("got %v; want the kind %v", err, kind)
 		}
 	}
@@ -396,6 +398,7 @@ func TestMailCheck(t *testing.T) {
 		"subject must be one line":          func(m *Mail) { m.Subject = "Hello\nBcc: d@e.f" },
 		"subject must be one line of at":    func(m *Mail) { m.Subject = strings.Repeat("x", 901) },
 		"subject must be one line of at mo": func(m *Mail) { m.Subject = "a\x00b" },
+		"subject is not UTF-8":              func(m *Mail) { m.Subject = "Grüße"[:3] },
 		"text and html must be UTF-8":       func(m *Mail) { m.Text = "\xff" },
 	} {
 		m := hello

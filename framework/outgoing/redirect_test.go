@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"strconv"
 	"strings"
 	"testing"
 )
@@ -54,7 +55,8 @@ func TestRedirects(t *testing.T) {
 		{"POST", "to=there&s=7", 307, ""},
 		{"PUT", "to=there&s=8", 308, ""},
 		{"GET", "to=leak&s=2", 302, ""},
-		{"GET", "to=round&s=2", 302, ""},
+		{"GET", "to=round&s=2", 0, ""},
+		{"POST", "to=round&s=7", 0, ""},
 		{"GET", "to=file&s=2", 302, ""},
 	} {
 		seen = ""
@@ -64,8 +66,37 @@ func TestRedirects(t *testing.T) {
 			Header: []Field{{"X-Key", Plain("k")}, {"Cookie", Plain("a=b")}},
 			Body:   Plain("data"),
 		})
-		if got.Status != test.status || seen != test.want || strings.Contains(got.Header["Location"], "s3cret") {
+		if got.Status != test.status || seen != test.want || strings.Contains(got.URL+got.Failure(), "s3cret") {
 			t.Errorf("%s %s: %d %s %s %v, want %d %s", test.method, test.query, got.Status, seen, got.Error, got.Header, test.status, test.want)
 		}
+	}
+}
+
+// TestRedirectTarget checks that a response has the final URL, and that too long a chain is a permanent error.
+func TestRedirectTarget(t *testing.T) {
+	at, c := partner(t, func(w http.ResponseWriter, r *http.Request) {
+		left, err := strconv.Atoi(r.URL.Path[1:])
+		if err != nil {
+			return
+		}
+		w.Header().Set("Location", strconv.Itoa(left-1))
+		if left == 1 {
+			w.Header().Set("Location", "/a%2Fb c?q=New York&key=s3%2fcret")
+		}
+		w.WriteHeader(http.StatusMovedPermanently)
+	}, map[string]string{"KEY": "s3/cret"})
+
+	got := c.Do(t.Context(), &Request{Method: "GET", URL: Plain(at + "/5")})
+	if got.Status != http.StatusOK || got.URL != at+"/a%2Fb%20c?q=New%20York&key=s3%2fcret" {
+		t.Errorf("after 5 redirects: %+v", got)
+	}
+	got = c.Do(t.Context(), &Request{Method: "GET", URL: Plain(at + "/6")})
+	again, _ := got.Again()
+	if got.Status != 0 || !strings.Contains(got.Error, "too many redirects") || again {
+		t.Errorf("after 6 redirects: %+v", got)
+	}
+	got = c.Do(t.Context(), &Request{Method: "GET", URL: Join(Plain(at+"/1?key="), Text{{Secret: "KEY"}})})
+	if !strings.HasSuffix(got.URL, "&key=[secret KEY]") {
+		t.Errorf("the final URL shows the secret: %s", got.URL)
 	}
 }

@@ -10,10 +10,11 @@ import (
 	"strings"
 )
 
-// secrets puts values where a request names secrets, and hides them in what comes back.
+// secrets puts values where a request names secrets, and hides them in the URLs and errors that the station reports.
 type secrets struct {
-	value func(name string) (string, error)
-	used  [][]string // texts to hide, each with what stands for it
+	value  func(name string) (string, error)
+	used   [][]string        // texts to hide, each with what stands for it
+	values map[string]string // of the secrets that were used, by name
 }
 
 // fill gives the bytes that leave the station.
@@ -31,7 +32,13 @@ func (s *secrets) fill(t Text) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		s.hides(p.Secret, v)
+		if s.values == nil {
+			s.values = map[string]string{}
+		}
+		if s.values[p.Secret] == "" {
+			s.values[p.Secret] = v
+			s.hides(p.Secret, v)
+		}
 		b.WriteString(p.Inside.write(v))
 	}
 	return b.String(), nil
@@ -46,6 +53,7 @@ func (s *secrets) hides(name, value string) {
 	for _, form := range []string{
 		value, InURL.write(value), url.QueryEscape(value), url.PathEscape(value), InJSON.write(value),
 		strings.Trim(asJSON.String(), "\"\n"), strings.ReplaceAll(InJSON.write(value), "/", `\/`), html.EscapeString(value),
+		escapeURL(value),
 	} {
 		s.used = append(s.used, []string{form, "[secret " + name + "]"})
 	}
@@ -53,9 +61,26 @@ func (s *secrets) hides(name, value string) {
 
 // hide puts the names of the secrets that were used where a text has their values.
 func (s *secrets) hide(text string) string {
-	if len(s.used) == 0 {
+	if s == nil || len(s.used) == 0 {
 		return text
 	}
 	slices.SortStableFunc(s.used, func(a, b []string) int { return cmp.Compare(len(b[0]), len(a[0])) }) // one may begin with another
 	return strings.NewReplacer(slices.Concat(s.used...)...).Replace(text)
+}
+
+// hideURL is hide for a URL from a redirect, in which the server may have escaped a secret in its own way.
+func (s *secrets) hideURL(at *url.URL) string {
+	hidden := s.hide(at.String())
+	for _, unescape := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {
+		decoded, err := unescape(hidden)
+		if err == nil && s.occurIn(decoded) {
+			return s.hide(decoded)
+		}
+	}
+	return hidden
+}
+
+// occurIn reports whether text contains a value that hide would replace.
+func (s *secrets) occurIn(text string) bool {
+	return slices.ContainsFunc(s.used, func(pair []string) bool { return strings.Contains(text, pair[0]) })
 }

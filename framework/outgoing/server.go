@@ -7,12 +7,14 @@ import (
 	"encoding/base64"
 	"errors"
 	"net"
+	"net/textproto"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
 
 	gomail "github.com/wneessen/go-mail"
+	"github.com/wneessen/go-mail/smtp"
 )
 
 // server is a mail server.
@@ -66,11 +68,12 @@ func (s server) isLocal() bool {
 	return slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, s.host)
 }
 
-// send delivers a message. It returns when ctx ends.
-func (s server) send(ctx context.Context, m *gomail.Msg, options ...gomail.Option) error {
+// send delivers a message to those recipients that the server accepts. It returns when ctx ends.
+// refused has the server's reply for each of the others, and err applies to all recipients that are not in refused.
+func (s server) send(ctx context.Context, m *gomail.Msg, to []string, options ...gomail.Option) (refused map[string]error, err error) {
 	conn, err := s.dial(ctx, "tcp", net.JoinHostPort(s.host, strconv.Itoa(s.port)))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	defer func() { _ = conn.Close() }() // the server has answered, or is given up
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -88,7 +91,7 @@ func (s server) send(ctx context.Context, m *gomail.Msg, options ...gomail.Optio
 	if s.tls {
 		secured := tls.Client(conn, config)
 		if err := secured.HandshakeContext(ctx); err != nil {
-			return err
+			return nil, err
 		}
 		conn = secured
 		options = append(options, gomail.WithSSL())
@@ -98,16 +101,52 @@ func (s server) send(ctx context.Context, m *gomail.Msg, options ...gomail.Optio
 			gomail.WithOpportunisticSMTPAuth(gomail.SMTPAuthPlain, gomail.SMTPAuthLogin))
 	}
 	options = append(options, gomail.WithTimeout(longestMail), gomail.WithTLSConfig(config), gomail.WithTLSPolicy(policy),
-		gomail.WithoutNoop(), gomail.WithoutRset(), // there is one mail for each connection
 		gomail.WithDialContextFunc(func(context.Context, string, string) (net.Conn, error) { return conn, nil }))
 	c, err := gomail.NewClient(s.host, options...)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	if err := c.DialAndSendWithContext(ctx, m); err != nil && !m.IsDelivered() { // then only the farewell has failed
-		return err
+	session, err := c.DialToSMTPClientWithContext(ctx)
+	if err != nil {
+		return nil, err
 	}
-	return nil
+	defer func() { _ = session.Quit() }() // the outcome is already known
+	refused, err = transact(session, m, to)
+	return refused, classify(err)
+}
+
+// transact runs one SMTP mail transaction. The library's own Send abandons the message if any recipient is refused.
+func transact(session *smtp.Client, m *gomail.Msg, to []string) (refused map[string]error, err error) {
+	from, err := m.GetSender(false)
+	if err != nil {
+		return nil, err
+	}
+	err = session.Mail(from)
+	if err != nil {
+		return nil, err
+	}
+	refused = map[string]error{}
+	for _, recipient := range to {
+		err = session.Rcpt(recipient)
+		if errors.As(err, new(*textproto.Error)) {
+			refused[recipient] = classify(err)
+		} else if err != nil {
+			return refused, err
+		}
+	}
+	if len(refused) == len(to) {
+		return refused, nil
+	}
+	data, err := session.Data()
+	if err != nil {
+		return refused, err
+	}
+	_, err = m.WriteTo(data)
+	if err != nil {
+		// QUIT would end the data first, and the server would deliver a truncated message.
+		return refused, errors.Join(err, session.Close())
+	}
+	return refused, data.Close()
 }
 
 // hide takes the password out of a text in which a server may have repeated what it was sent.

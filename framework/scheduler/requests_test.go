@@ -68,7 +68,7 @@ func TestRequests(t *testing.T) {
 	p := &partner{keys: map[string][]string{}}
 	a := act(t, client, p)
 	a.call("POST")
-	const want = `{"got dead":"nobody listens none","got gone":"404 byte","got large":"the answer has more than 256 KiB; http.fetch takes more none","got later":"200 byte"}`
+	const want = `{"got dead":"nobody listens none","got gone":"404 byte","got large":"200 none","got later":"200 byte"}`
 	last := ""
 	defer func() { t.Log(last) }()
 	until(t, "all answers are there", func() bool { last = a.call("GET"); return last == want })

@@ -30,13 +30,22 @@ func mailSend(L *lua.LState) int {
 	} else if to := text("to"); to != "" {
 		m.To = []string{to}
 	}
+	dropped := m.DropInvalidReplyTo()
 	if err := s.admits(L, &m); err != nil {
-		fields, wrong := json.Marshal(map[string]any{"error": err.Error(), "to": m.To, "subject": m.Subject})
-		engine.Check(L, wrong)
-		engine.Check(L, s.Object.Log(storage.Warning, "a mail was not sent", fields))
+		s.warnMail(L, "a mail was not sent", &m, err)
 		return engine.Nothing(L, function, err.Error())
 	}
+	if dropped != nil {
+		s.warnMail(L, "an email is sent without its invalid Reply-To address", &m, dropped)
+	}
 	return s.stage(L, function, jobs.Job{Due: s.now(), Mail: &m}, options)
+}
+
+// warnMail writes a warning about m to the object's log.
+func (s *Session) warnMail(L *lua.LState, message string, m *outgoing.Mail, cause error) {
+	fields, err := json.Marshal(map[string]any{"error": cause.Error(), "to": m.To, "subject": m.Subject})
+	engine.Check(L, err)
+	engine.Check(L, s.Object.Log(storage.Warning, message, fields))
 }
 
 // admits says why a mail cannot be sent; if it can, it counts.
