@@ -92,7 +92,9 @@ func callRow(c *host.EndedCall) fields {
 		return f
 	}
 	return append(
-		f, "not_repeatable", some(c.Sent.Lost), "headers", valuesRow(c.Sent.Header), "body_type", some(c.Sent.Type), "body_size", some(c.Sent.Size),
+		f, "call_id", c.CallID, "replay_warning", some(c.Sent.Warning),
+		"not_repeatable", some(c.Sent.Lost), "headers", valuesRow(c.Sent.Header),
+		"body_type", some(c.Sent.Type), "body_size", some(c.Sent.Size),
 		"form", valuesRow(c.Sent.Form), "body", some(c.Sent.Body),
 		"uploads", rows(c.Sent.Uploads, func(u *host.Uploaded) fields {
 			return fields{"field", u.Field, "name", u.Name, "type", some(u.Type), "size", u.Size}

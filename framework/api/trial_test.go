@@ -100,36 +100,34 @@ func TestNewCall(t *testing.T) {
 	send(`{}`).wantError(t, http.StatusBadRequest, "bad_body")
 }
 
-// TestRepetitionsShowNoSecrets: whoever repeats a visitor's call reads neither his password nor his cookies, whatever the script does with them.
-func TestRepetitionsShowNoSecrets(t *testing.T) {
-	s := open(t, "a.lua", `function POST(request) error("no account with " .. request.password) end`)
+// TestReplayIsMasked checks that the result of a replay masks named fields and headers, while the script gets the real values.
+func TestReplayIsMasked(t *testing.T) {
+	s := open(t, "a.lua", `object.redact = { "pin" } function POST() error("no account") end`)
 	s.do("POST", "/", `{"user": "ada", "password": "open-sesame", "pin": 471147}`, "Host: a.localhost", "Content-Type: application/json", "X-Request-Id: night").wantError(t, http.StatusInternalServerError, "script_failed")
 	echo := `function POST(request, call)
-		call.cookies.session = "fresh-cookie"
-		log.info("got " .. request.password, request)
-		state.set("last " .. request.password, request)
-		files.put(request.password, "")
+		call.cookies.session = "sesame-cookie"
+		log.info("got", request)
+		state.set("last", request)
+		state.set("password", request.password)
 		schedule.after(1, "POST", request)
-		http.send{ url = "https://a.example/?p=" .. request.password, json = request }
-		if request.asks then http.fetch{ url = "https://a.example/" .. request.password } end
-		return request, 200, { ["X-Got"] = request.password }
+		http.send{ url = "https://a.example/", query = request, json = request, headers = { authorization = request.password } }
+		if request.asks then http.fetch{ url = "https://a.example/", form = request } end
+		return request, 200, { Location = "/next?token=" .. request.password }
 	end`
 	draft := func(code string) string {
 		return `{"object_id": "a", "repeat": "night", "draft": {"code": ` + strconv.Quote(code) + `}}`
 	}
 	for what, a := range map[string]answer{
-		"a try":             s.do("POST", "/try", `{"object_id": "a", "repeat": "night"}`),
 		"a draft":           s.do("POST", "/try", draft(echo)),
 		"a draft that asks": s.do("POST", "/try", draft(strings.Replace(echo, "request.asks", "true", 1))),
-		"a call that fails": s.do("POST", "/objects/a?calls=true", `{"repeat": "night"}`),
 	} {
 		if a.StatusCode != http.StatusOK || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147") || !strings.Contains(a.body, "…") {
 			t.Errorf("%s shows %d %s", what, a.StatusCode, a.body)
 		}
 	}
 	s.do("PUT", "/objects/a?source=true", `{"code": `+strconv.Quote(echo)+`}`)
-	a := s.do("POST", "/objects/a?calls=true", `{"repeat": "night", "again": true}`)
-	if !strings.Contains(a.body, `\"user\":\"ada\"`) || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "fresh-cookie") {
+	a := s.do("POST", "/objects/a?calls=true", `{"repeat": "night"}`)
+	if !strings.Contains(a.body, `\"user\":\"ada\"`) || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147") {
 		t.Errorf("the call shows %s", a.body)
 	}
 	if a := s.do("GET", "/objects/a?state=true", ""); !strings.Contains(a.body, `"password":"open-sesame"`) {

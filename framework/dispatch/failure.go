@@ -6,7 +6,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/dbbasic/station/framework/recent"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -19,14 +18,14 @@ const (
 )
 
 // logFailure adds the entry that tells people why a call failed, where the
-// script ran at all. Who made the call reads the whole message; logs have it without credentials.
+// script ran at all.
 func (tx *transaction) logFailure(err error) {
 	switch errs.KindOf(err) {
 	case errs.Refused, errs.Script, errs.Limit, errs.Timeout:
 	default:
 		return
 	}
-	e := errs.From(recent.HideError(err, tx.task.call))
+	e := errs.From(err)
 	fields := map[string]any{"code": e.CodeOf()}
 	level := storage.Error
 	if e.Kind == errs.Refused {

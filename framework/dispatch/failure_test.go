@@ -2,8 +2,8 @@ package dispatch_test
 
 import (
 	"bytes"
-	"fmt"
 	"log/slog"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -36,26 +36,22 @@ func TestFailuresAreBounded(t *testing.T) {
 	})
 }
 
-// TestFailuresTellNoPasswords: a script quotes what a visitor has typed. Who typed it reads that, and no log and no list has it.
-func TestFailuresTellNoPasswords(t *testing.T) {
+// TestFailureWithLongPassword checks that the memory needed to log and record a failure does not grow with the request.
+func TestFailureWithLongPassword(t *testing.T) {
 	s := newStation(t, dispatch.DefaultLimits(), nil)
-	var log bytes.Buffer
-	s.Log = slog.New(slog.NewTextHandler(&log, nil))
-	s.put(t, "a", `
-function GET(request) fail(422, "unknown", "Nobody has the password " .. request.password) end
-function POST(request) error("nobody has " .. request.password) end
-function PUT(request) state.set(request.password, print) end`)
-	for _, method := range []string{"GET", "POST", "PUT"} {
-		if _, err := s.call("a", method, host.Field{Name: "password", Value: "open-sesame"}); method != "PUT" && !strings.Contains(errs.From(err).Text(), "open-sesame") {
-			t.Errorf("the caller of %s reads %v", method, err)
-		}
-	}
-	calls, err := s.RecentCalls("a", "")
-	if err != nil || len(calls) != 3 {
-		t.Fatal(calls, err)
-	}
-	all := log.String() + fmt.Sprintf("%+v %+v", calls, s.logs(t, "a"))
-	if strings.Contains(all, "open-sesame") || !strings.Contains(log.String(), "nobody has …") || !strings.Contains(all, "Nobody has the password …") {
-		t.Errorf("there is %s", all)
+	s.put(t, "a", `function POST() fail(503, "no", "No.") end`)
+	password := strings.Repeat("\x01", 4<<20)
+	call := host.Call{Object: "a", Method: "POST", Form: []host.Field{{Name: "password", Value: password}}}
+	_, err := s.call("a", "POST") // the first VM of a process builds the libraries
+	wantKind(t, err, errs.Refused)
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err = s.Invoke(t.Context(), call)
+	runtime.ReadMemStats(&after)
+	wantKind(t, err, errs.Refused)
+	allocated := after.TotalAlloc - before.TotalAlloc
+	if allocated > uint64(len(password))/2 {
+		t.Errorf("a failure with a password of %d bytes allocated %d bytes", len(password), allocated)
 	}
 }

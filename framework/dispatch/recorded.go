@@ -20,6 +20,7 @@ func (o *object) record(t *task, err error, failed bool, began time.Time, took t
 	if here != nil && here.Recorded() && ran.Recorded() {
 		o.d.recent.Add(&o.recent, &recent.Ended{
 			Call: t.call, Answers: &t.answers, Version: t.source.Version, Status: t.result.Status, Err: err, Failed: failed, Began: began, Took: took,
+			Saved: t.saved && !harmless(err), External: t.nested,
 		})
 	}
 }
@@ -34,7 +35,8 @@ func (o *object) sourceHere() Source {
 	return o.source
 }
 
-// RecentCalls gives the last calls of an object, the newest first: all, or those with a request id. Errors: errs.NotFound.
+// RecentCalls gives the last calls of an object, the newest first: all, or those with a request id or call id.
+// They are not masked. Errors: errs.NotFound.
 func (d *Dispatcher) RecentCalls(name id.Object, requestID string) ([]host.EndedCall, error) {
 	o, err := d.find(name)
 	if err != nil {

@@ -6,8 +6,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// EndedCall is one of the last calls of an object. What people see of it has no credentials: "…" stands for them.
+// EndedCall is one of the last calls of an object. The kernel masks it before it leaves, see package redact.
 type EndedCall struct {
+	CallID    string // unique, unlike RequestID; empty unless the call failed
 	RequestID string
 	Method    string
 	Path      string // see Call.Route
@@ -23,7 +24,8 @@ type EndedCall struct {
 	Omitted   bool      // a list has no room for the query, headers, form and body: ask for this call alone
 	Sent      *Sent     // what came with a call that failed; nil for others
 
-	RepeatedAs string // the request id of its last repetition for real; empty if there was none
+	Redact     []string // see Call.Redact
+	RepeatedAs string   // the request id of its last repetition for real; empty if there was none
 }
 
 // Sent is what came with a call.
@@ -35,4 +37,5 @@ type Sent struct {
 	Body    string     // if it is JSON
 	Uploads []Uploaded // of which nothing else is kept
 	Lost    string     // why the call cannot be repeated; empty if it can
+	Warning string     // what the call already did, which a replay would do again; empty if it had no effect
 }

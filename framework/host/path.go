@@ -22,3 +22,8 @@ func NotPublic(path string) error {
 	}
 	return errs.New(errs.NotFound, "", "There is no such object, or only operators may call it: `object.access = \"public\"` in its script lets everybody.")
 }
+
+// QuotesPath reports whether the message of e may quote the unmasked request path. Logs show only the code of such an error.
+func QuotesPath(e *errs.Error) bool {
+	return e.CodeOf() == "no_such_path" || e.Kind == errs.MethodNotAllowed
+}

@@ -2,35 +2,27 @@ package kernel
 
 import (
 	"context"
+	"slices"
 
 	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/luahost/routes"
-	"github.com/dbbasic/station/framework/recent"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Calls gives the last calls of an object that runs here, the newest first, as people may see them: all, or those with a request id.
+// Calls gives the last calls of an object that runs here, the newest first, masked: all, or those with a request id or call id.
 func (h *Host) Calls(ctx context.Context, object id.Object, requestID string) ([]host.EndedCall, error) {
 	calls, err := h.dispatch.RecentCalls(object, requestID)
 	if err != nil {
 		return nil, err
 	}
-	s, err := h.objects.Find(object)
-	if err != nil {
-		return nil, err
-	}
-	d, err := h.objects.Declared(ctx, s.Script)
+	d, err := h.Declared(ctx, object)
 	if err != nil {
 		return nil, err
 	}
 	for i := range calls {
 		c := &calls[i]
-		if values, found := valuesIn(d.Routes, c.Method, c.Path); found || d.Routes != nil && c.Version == s.Version {
-			recent.HidePath(c, values)
-		} else {
-			recent.HideWholePath(c) // an earlier version may have had a route with a secret
-		}
+		redactCall(slices.Concat(d.Redact, c.Redact), d.Routes, c) // the call may have run on an earlier version
 	}
 	return calls, nil
 }
@@ -42,27 +34,9 @@ func (h *Host) ShowPath(ctx context.Context, object id.Object, method, path stri
 	}
 	d, err := h.Declared(ctx, object)
 	if err != nil || d.Late { // nobody knows what is secret in it
-		return "/" + recent.Hidden
+		return "/" + redact.Mask
 	}
-	values, _ := valuesIn(d.Routes, method, path)
-	return recent.ShowPath(path, values)
-}
-
-// valuesIn gives what the wildcards stand for in a path, also if its route has another method, and says whether there is a route.
-func valuesIn(t *routes.Table, method, path string) (values []host.Field, found bool) {
-	if t == nil {
-		return nil, false
-	}
-	for _, method := range append([]string{method}, routes.Methods...) {
-		m := t.Match(method, path)
-		if m.Moved != "" {
-			m = t.Match(method, m.Moved)
-		}
-		if m.Pattern != "" {
-			return m.Values, true
-		}
-	}
-	return nil, false
+	return redactPath(d.Redact, d.Routes, method, path)
 }
 
 // RecordedCall gives one of the last calls of an object that runs here, to be made again, and the answers that its script got
@@ -72,15 +46,19 @@ func (h *Host) RecordedCall(object id.Object, requestID string) (host.Call, luah
 	return h.dispatch.RecordedCall(object, requestID)
 }
 
-// InvokeRepeated makes a call that RepeatedCall gave. What came of it is for whoever repeats it, who may not see the credentials of who
-// made the call first. Errors: those of Invoke.
+// InvokeRepeated makes a call that RepeatedCall returned, and masks the response. Errors: those of Invoke.
 func (h *Host) InvokeRepeated(ctx context.Context, c host.Call) (host.Result, error) {
+	d, err := h.Declared(ctx, c.Object)
+	if err != nil {
+		return host.Result{}, err
+	}
 	r, err := h.Invoke(ctx, c)
-	return recent.HideAnswer(&c, r, err)
+	r.Header, r.Body = redactMessage(slices.Concat(d.Redact, c.Redact), r.Header, r.Body)
+	return r, err
 }
 
 // RepeatedCall gives a call as RecordedCall does, to be made for real with the request id as. It gives each call once, unless the
-// caller insists. Errors: those of RecordedCall; errs.Conflict if the call was repeated before, which says when and as what.
+// caller insists. Errors: those of RecordedCall; errs.Conflict if the call was repeated before or already had an effect.
 func (h *Host) RepeatedCall(object id.Object, requestID, as string, insists bool) (host.Call, error) {
 	return h.dispatch.RepeatedCall(object, requestID, as, insists)
 }

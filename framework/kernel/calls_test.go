@@ -28,5 +28,16 @@ func TestPathsOfEarlierRoutes(t *testing.T) {
 	}
 	want("/help", "/reset/…")
 	b.must(b.put("a", fmt.Sprintf(script, "password")))
-	want("/help", "/…")
+	want("/help", "/reset/…")
+}
+
+// TestTokenInFirstSegment checks that an unmatched path loses its first segment, too, if a route has a token there.
+func TestTokenInFirstSegment(t *testing.T) {
+	b := newBench(t, "a.lua", `route("GET /{token}/edit", "form")`)
+	for path, want := range map[string]string{"/sesame/edit": "/…/edit", "/sesame/edit/": "/…", "/": "/"} {
+		got := b.ShowPath(t.Context(), "a", "GET", path)
+		if got != want {
+			t.Errorf("%s is shown as %s, want %s", path, got, want)
+		}
+	}
 }

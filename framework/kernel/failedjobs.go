@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/jobs"
-	"github.com/dbbasic/station/framework/recent"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -100,7 +100,7 @@ func (f *failedJobs) look(ctx context.Context, h *Host, o *storage.ObjectInfo) e
 			if seen.failed++; seen.failed == 1 {
 				seen.since = j.Due
 			}
-			seen.what, seen.why = quoted(title(j)), quoted(j.Error)
+			seen.what, seen.why = quotedTitle(j), host.Clip(j.Error, maxQuoted)
 			return true
 		})
 		if errs.Is(err, errs.Corrupt) { // its calls say so, and it must not hide the others
@@ -114,5 +114,11 @@ func (f *failedJobs) look(ctx context.Context, h *Host, o *storage.ObjectInfo) e
 	return nil
 }
 
-// quoted gives a text of a job for a reason, which alerts take to other machines. The URL of a request may have a password.
-func quoted(text string) string { return host.Clip(recent.HidePasswords(text), maxQuoted) }
+// quotedTitle returns the title of a job for a health reason, which alerts send to other machines.
+func quotedTitle(j *jobs.Job) string {
+	text := title(j)
+	if j.Send != nil && j.Name == j.ID { // the title contains the URL
+		text = redact.Names(nil).URL(text)
+	}
+	return host.Clip(text, maxQuoted)
+}

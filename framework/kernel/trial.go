@@ -3,13 +3,13 @@ package kernel
 import (
 	"context"
 	"runtime"
+	"slices"
 	"time"
 
 	"github.com/dbbasic/station/framework/dispatch"
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/publish"
-	"github.com/dbbasic/station/framework/recent"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -62,7 +62,12 @@ func (h *Host) Try(ctx context.Context, t host.Trial) (*host.Tried, error) {
 		tried.Err = h.outward(tried.Err, c)
 	}
 	if t.Repeats != "" {
-		recent.HideTried(tried)
+		live, err := h.Declared(ctx, t.Call.Object)
+		if err != nil {
+			return nil, err
+		}
+		// A draft adds names, but cannot unmask those of the live version or of the version that failed.
+		redactTried(slices.Concat(live.Redact, trial.Call.Redact, tried.Call.Redact), tried)
 	}
 	if t.Draft != nil {
 		tried.ErrorPage = func(values []host.Field) ([]byte, error) {

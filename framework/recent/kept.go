@@ -23,6 +23,8 @@ const (
 
 // kept is what it takes to repeat a call.
 type kept struct {
+	id      string    // see host.EndedCall.CallID
+	warning string    // see host.Sent.Warning
 	call    host.Call // without a body that is too large
 	answers luahost.Answers
 	size    int // bytes of the body, or of the fields of a multipart form
@@ -47,7 +49,7 @@ type repetition struct {
 // keep keeps what a repetition needs, and says how many bytes that takes.
 func keep(e *Ended) (k *kept, size int) {
 	sent := *e.Call
-	k = &kept{size: len(sent.Body)}
+	k = &kept{id: id.NewRequest(), warning: e.warning(), size: len(sent.Body)}
 	if k.size == 0 {
 		for _, f := range sent.Form {
 			k.size += len(f.Name) + len(f.Value)
@@ -58,11 +60,60 @@ func keep(e *Ended) (k *kept, size int) {
 	}
 	k.call, size = clone(&sent)
 	size += int(unsafe.Sizeof(*k)+unsafe.Sizeof(repetition{})) + id.MaxLength // those of a repetition, which may come
+	size += len(k.id) + len(k.warning) + 2*overhead
 	if n := e.Answers.Size(); n <= maxAnswers {
 		k.answers = e.Answers.Clone()
 		size += n
 	}
 	return k, size
+}
+
+// warning describes what the call already did, which a replay would do again. It is empty if the call had no effect.
+func (e *Ended) warning() string {
+	var done []string
+	switch {
+	case e.Saved && e.Err == nil:
+		done = append(done, "saved its changes")
+	case e.Saved: // storage did not confirm the commit
+		done = append(done, "may have saved its changes")
+	}
+	if e.External {
+		done = append(done, "may have changed another object or sent a request with side effects")
+	}
+	if done == nil {
+		return ""
+	}
+	return "Before it failed, this call " + strings.Join(done, " and ") + ". A replay could do that a second time."
+}
+
+// hasID reports whether name is the call's request id or call id.
+func (c *call) hasID(name string) bool {
+	return c.RequestID == name || c.kept != nil && c.kept.id == name
+}
+
+// list returns the call for a listing, unmasked. Unless whole is set, it leaves out the query, headers and body.
+func (c *call) list(whole bool) host.EndedCall {
+	listed := c.EndedCall
+	if !whole {
+		listed.Omitted, listed.Query = true, ""
+	}
+	k := c.kept
+	if k == nil {
+		return listed
+	}
+	listed.CallID = k.id
+	if r := k.repeated.Load(); r != nil {
+		listed.RepeatedAs = r.as
+	}
+	listed.Sent = &host.Sent{Type: k.call.Type, Size: k.size, Lost: c.lost(), Warning: k.warning}
+	if !whole {
+		return listed
+	}
+	listed.Sent.Header, listed.Sent.Form, listed.Sent.Uploads = k.call.Header, k.call.Form, k.call.Uploads
+	if strings.HasSuffix(k.call.Type, "json") {
+		listed.Sent.Body = string(k.call.Body)
+	}
+	return listed
 }
 
 // lost says why a call cannot be repeated; empty if it can.
@@ -108,8 +159,7 @@ func clone(c *host.Call) (copied host.Call, size int) {
 			return host.Uploaded{Field: text(u.Field), Name: text(u.Name), Type: text(u.Type), Size: u.Size}
 		}),
 		RawQuery:  text(c.RawQuery),
-		Wildcards: fields(c.Wildcards),
-		Passwords: each(c.Passwords, &size, text),
+		Redact:    each(c.Redact, &size, text),
 		RequestID: text(c.RequestID),
 		Caller:    id.Caller{User: text(c.Caller.User), Roles: each(c.Caller.Roles, &size, text)},
 		Visitor:   c.Visitor,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 	"unsafe"
 
@@ -25,7 +26,10 @@ const (
 )
 
 // Calls are the last calls of all objects. Those that failed are kept apart: no other call takes their place.
-type Calls struct{ failed, others ring }
+type Calls struct {
+	failed, others ring
+	replaying      sync.Mutex // makes choosing a call and marking it as replayed one step
+}
 
 // New gives Calls that take so many bytes at most. Most of them are for calls that failed, with what came with them.
 func New(limit int) *Calls {
@@ -45,6 +49,9 @@ type Ended struct {
 	Failed  bool // what a repetition needs is kept
 	Began   time.Time
 	Took    time.Duration
+
+	Saved    bool // it committed changes to its own object; after an error the commit is unconfirmed
+	External bool // it may have had an effect outside of its object
 }
 
 // Add puts a call into the list of its object.
@@ -66,7 +73,7 @@ func describe(e *Ended) (ended host.EndedCall, size int) {
 		err := errs.From(e.Err)
 		status, code = err.HTTPStatus(), err.CodeOf()
 		if e.Failed {
-			message = host.Clip(HideIn(err.Text(), e.Call), maxMessage)
+			message = host.Clip(err.Text(), maxMessage)
 		}
 	}
 	caller := ""
@@ -75,6 +82,9 @@ func describe(e *Ended) (ended host.EndedCall, size int) {
 	}
 	all := e.Call.RequestID + e.Call.Method + e.Call.Route + e.Call.RawQuery + caller + code + message
 	size = int(unsafe.Sizeof(call{})) + len(all) + overhead
+	for _, name := range e.Call.Redact { // shared with the VM, which the list may outlive
+		size += len(name) + 2*overhead
+	}
 	next := func(s string) (text string) {
 		text, all = all[:len(s)], all[len(s):]
 		return text
@@ -92,6 +102,7 @@ func describe(e *Ended) (ended host.EndedCall, size int) {
 		Began:     e.Began,
 		Took:      e.Took,
 		Version:   e.Version,
+		Redact:    e.Call.Redact,
 	}, size
 }
 
@@ -111,23 +122,24 @@ func (c *Calls) all(l *List) []call {
 // maxShown is how many bytes of calls a list shows in full: visitors can send much that nobody wants to read.
 const maxShown = 1 << 20
 
-// Of gives the last calls of an object as people may see them, the newest first: all, or those with a request id.
+// Of returns the last calls of an object, the newest first: all, or those with a request id or call id. They are not masked,
+// and the caller must not modify the slices in them.
 func (c *Calls) Of(l *List, requestID string) []host.EndedCall {
 	all := c.all(l)
 	list := make([]host.EndedCall, 0, len(all))
 	shown := 0
 	for i := range all {
-		if requestID != "" && all[i].RequestID != requestID {
+		if requestID != "" && !all[i].hasID(requestID) {
 			continue
 		}
 		shown += all[i].size
-		list = append(list, all[i].show(shown <= maxShown))
+		list = append(list, all[i].list(shown <= maxShown))
 	}
 	return list
 }
 
 // Repeat gives a call anew, with the answers that its script got, for whoever tries it. It has its old request id, and
-// no deadline. Of several calls with a request id it is the newest that can be repeated. Errors: errs.NotFound; errs.Conflict
+// no deadline. See find for the choice among calls with the same request id. Errors: errs.NotFound; errs.Conflict
 // if what it needs was not kept.
 func (c *Calls) Repeat(l *List, requestID string) (host.Call, luahost.Answers, error) {
 	k, err := c.find(l, requestID)
@@ -138,46 +150,56 @@ func (c *Calls) Repeat(l *List, requestID string) (host.Call, luahost.Answers, e
 	return again, k.answers.Clone(), nil
 }
 
-// RepeatLive gives a call as Repeat does, for whoever makes it for real, with the request id as. Each call is given once, unless
-// the caller insists. Errors: those of Repeat; errs.Conflict if it was given before.
+// RepeatLive returns a call as Repeat does, to be made for real with the request id as. Unless the caller insists, it returns
+// each call once, and refuses a call that already had an effect. Errors: those of Repeat; errs.Conflict.
 func (c *Calls) RepeatLive(l *List, requestID, as string, insists bool) (host.Call, error) {
+	c.replaying.Lock()
+	defer c.replaying.Unlock()
 	k, err := c.find(l, requestID)
 	if err != nil {
 		return host.Call{}, err
 	}
-	now := &repetition{at: time.Now(), as: strings.Clone(as)}
-	if insists {
-		k.repeated.Store(now)
-	} else if !k.repeated.CompareAndSwap(nil, now) {
-		was, ended := k.repeated.Load(), ""
-		all := c.all(l)
+	was := k.repeated.Load()
+	switch {
+	case insists:
+	case was != nil:
+		all, ended := c.all(l), ""
 		if i := slices.IndexFunc(all, func(c call) bool { return c.RequestID == was.as }); i >= 0 {
 			ended = fmt.Sprintf(" (status %d)", all[i].Status)
 		}
 		return host.Call{}, errs.New(errs.Conflict, "repeated", "The call %s was repeated for real at %s, as %s%s, and is made once more only if you insist.",
 			requestID, was.at.UTC().Format(time.RFC3339), was.as, ended)
+	case k.warning != "":
+		return host.Call{}, errs.New(errs.Conflict, "side_effects",
+			"The call %s was not replayed. %s Check what it did, and force the replay if that is safe.", requestID, k.warning)
 	}
+	k.repeated.Store(&repetition{at: time.Now(), as: strings.Clone(as)})
 	again, _ := clone(&k.call)
 	return again, nil
 }
 
-// find gives what it takes to repeat a call. Errors: those of Repeat.
+// find returns the replayable call with a request id or call id. If several calls share the request id, it returns the oldest
+// one that has not been replayed for real, or the newest if all have been. Errors: those of Repeat.
 func (c *Calls) find(l *List, requestID string) (*kept, error) {
 	err := errs.New(errs.NotFound, "no_such_call", "The object has no call %q among its last ones: the station keeps the last %d that failed and as many others, and fewer if many objects are called.", host.Clip(requestID, 64), PerObject)
+	var found *kept
 	all := c.all(l)
 	for i := range all {
 		old := &all[i]
-		if old.RequestID != requestID {
+		if !old.hasID(requestID) {
 			continue
 		}
 		why := old.lost()
-		if why == "" {
-			old.kept.looked.Store(time.Now().Unix())
-			return old.kept, nil
-		}
-		if errs.Is(err, errs.NotFound) {
+		switch {
+		case why == "" && (found == nil || old.kept.repeated.Load() == nil):
+			found = old.kept
+		case why != "" && errs.Is(err, errs.NotFound):
 			err = errs.New(errs.Conflict, "not_kept", "The call %s cannot be repeated: %s", requestID, why)
 		}
 	}
-	return nil, err
+	if found == nil {
+		return nil, err
+	}
+	found.looked.Store(time.Now().Unix())
+	return found, nil
 }

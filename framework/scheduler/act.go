@@ -8,7 +8,6 @@ import (
 	"github.com/dbbasic/station/framework/dispatch"
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/jobs"
-	"github.com/dbbasic/station/framework/recent"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -119,8 +118,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, wa
 	now := s.runs.begin(object, &j, id.NewRequest(), false)
 	c := dispatch.JobCall(object, now.RequestID, &j, waits)
 	job := c.Job
-	// The error is kept, listed and sent in alerts.
-	err := recent.HideError(s.call(ctx, c), &c)
+	err := s.call(ctx, c)
 	defer func() { s.runs.end(now, !dispatch.JobWaits(job, err), err) }() // once it is stored what becomes of the job
 	switch {
 	case err == nil:

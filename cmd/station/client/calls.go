@@ -33,6 +33,9 @@ func printCalls(c *call) error {
 			if cell("", o["error"]) == "" { // those of calls that did not fail are not kept
 				o["error"] = o["code"]
 			}
+			if cell("", o["replay_warning"]) != "" {
+				o["error"], _ = json.Marshal(strings.TrimSpace("[side effects] " + cell("", o["error"]))) // a string
+			}
 			r.Add(cells(withQuery(o), "began", "request_id", "method", "path", "status", "duration_ms", "source_version", "error")...)
 		}
 		if len(answer.Calls) == 0 && !c.is("errors") {
@@ -64,6 +67,7 @@ func showCall(r *cli.Rows, o object) {
 	for _, row := range [][2]string{
 		{"began", "began"}, {"request id", "request_id"}, {"method", "method"}, {"path", "path"}, {"status", "status"}, {"error", "error"}, {"code", "code"}, {"ms", "duration_ms"},
 		{"version", "source_version"}, {"caller", "caller"}, {"calling object", "caller_object_id"}, {"can be repeated", "repeatable"}, {"because", "not_repeatable"}, {"repeated as", "repeated_as"},
+		{"call id", "call_id"}, {"warning", "replay_warning"},
 	} {
 		add(row[0], cell("", o[row[1]]))
 	}

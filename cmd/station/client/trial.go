@@ -53,7 +53,7 @@ func replayCall(c *call) error {
 	}
 	var t tried
 	err := c.answer(request{method: http.MethodPost, path: query(c.object, "calls", "true"), json: map[string]any{"repeat": c.args[1], "again": c.is("force")}}, &t)
-	if f, ok := errors.AsType[*failure](err); ok && f.Code == "repeated" {
+	if f, ok := errors.AsType[*failure](err); ok && (f.Code == "repeated" || f.Code == "side_effects") {
 		f.Text += " Use --force for that."
 	}
 	if err != nil || t.Answer.Status == 0 {

@@ -48,6 +48,9 @@ function Charts({ figures }) {
   </div>`;
 }
 
+// idOf identifies a call. Request ids can repeat, so a failed call has an id of its own.
+const idOf = call => call.call_id || call.request_id;
+
 const who = call => call.caller_object_id || call.caller;
 
 // Call is a row, which opens.
@@ -64,6 +67,7 @@ function Call({ id, call }) {
       <td class="fill">${fault && html`<${Fault} id=${id} fault=${fault} />`}</td>
       <td class="act">
         ${call.repeated_as && html`<small>repeated</small>`}
+        ${call.replay_warning && html`<small class="warn" title=${call.replay_warning}>side effects</small>`}
         ${call.repeatable && html`<button onClick=${() => repeatCall(id, call)}>Repeat</button>`}
       </td>
     </tr>
@@ -87,15 +91,16 @@ function Sent({ call }) {
 // Details shows what was sent, as far as the station keeps it, and what the call logged.
 function Details({ id, call }) {
   const [details, error] = useLoad(async () => {
-    const one = call.omitted && (await ask(object(id, { calls: 'true', request_id: call.request_id }))).calls[0];
+    const one = call.omitted && (await ask(object(id, { calls: 'true', request_id: idOf(call) }))).calls[0];
     return { call: one || call, log: await logOf(call.request_id) };
   }, [call.request_id]);
   if (error) return html`<${Failure} error=${error} />`;
   if (!details) return html`<${Waiting} />`;
   const { log } = details;
-  const { repeated_as, not_repeatable } = call;
+  const { repeated_as, not_repeatable, replay_warning } = call;
   return html`<div class="details">
     ${repeated_as && html`<p>It was repeated for real. <a href=${pageOf.logs({ request_id: repeated_as })}>See what that logged</a></p>`}
+    ${replay_warning && html`<p class="warn">${replay_warning}</p>`}
     ${not_repeatable && html`<p class="quiet">It cannot be repeated: ${not_repeatable}</p>`}
     <${Sent} call=${details.call} />
     <h2>Log</h2>
@@ -119,8 +124,8 @@ export function Calls({ id }) {
   const list = shown || calls;
   const failed = list.filter(isFailed);
   const wanted = params.value.get('show') || (failed.length ? 'failed' : 'all');
-  const old = new Set(list.map(c => c.request_id));
-  const fresh = calls.filter(c => !old.has(c.request_id)).length;
+  const old = new Set(list.map(idOf));
+  const fresh = calls.filter(c => !old.has(idOf(c))).length;
   const choice = (name, title) =>
     html`<button aria-pressed=${wanted === name} onClick=${() => setParams({ show: name })}>${title}</button>`;
   return html`<div class="calls scroll">
@@ -143,6 +148,6 @@ function Table({ id, calls }) {
         <th><span class="hidden">Actions</span></th>
       </tr>
     </thead>
-    <tbody>${calls.map(call => html`<${Call} key=${call.request_id} id=${id} call=${call} />`)}</tbody>
+    <tbody>${calls.map(call => html`<${Call} key=${idOf(call)} id=${id} call=${call} />`)}</tbody>
   </table>`;
 }

@@ -103,7 +103,7 @@ function useRequest(id, meta, draft, onOther) {
 // whatOf says what is tried, as POST /try takes it.
 function whatOf(subject, request) {
   if (!subject) return asSent(request);
-  return subject.call ? { repeat: subject.call.request_id } : { job: subject.job };
+  return subject.call ? { repeat: subject.call.call_id } : { job: subject.job };
 }
 
 function makeReal(id, subject, request) {

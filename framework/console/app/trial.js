@@ -81,10 +81,11 @@ export async function repeatForReal(id, call) {
     'Repeat',
   );
   if (!yes) return null;
-  const repeat = again => timed(() => send(object(id, 'calls=true'), 'POST', { repeat: call.request_id, again }));
+  const repeat = again => timed(() => send(object(id, 'calls=true'), 'POST', { repeat: call.call_id, again }));
   try {
     return await repeat(false);
   } catch (error) {
+    if (error.code === 'side_effects') return (await sure('Replay it anyway?', call.replay_warning, 'Replay anyway')) ? repeat(true) : null;
     if (error.code !== 'repeated') throw error;
     return (await sure('Repeat it once more?', error.message, 'Repeat again')) ? repeat(true) : null;
   }
