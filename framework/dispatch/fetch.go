@@ -31,7 +31,7 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request, sideEffec
 		err = tx.o.d.trial.over()
 	})
 	if sent && sideEffects {
-		tx.reached = true
+		tx.reached, tx.external = true, true
 	}
 	tx.task.excludeWait(began)
 	return response, errors.Join(late, err)
