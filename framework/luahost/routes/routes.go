@@ -57,6 +57,9 @@ func (t *Table) Add(pattern string) error {
 		return errors.New("a pattern has no query; `request` has its values")
 	case otherWildcard.MatchString(at):
 		return errors.New("write {name} for one part of a path, and {name...} for all that follows")
+	case isAmbiguous(at):
+		return errors.New("no request can match: a path segment must not be an escaped dot segment, " +
+			"or contain an escaped slash, a backslash or a control character")
 	case clean(at) != at:
 		return fmt.Errorf("no request has such a path; write %q", method+" "+clean(at))
 	}
@@ -109,9 +112,9 @@ type Match struct {
 	Moved   string       // the path, escaped, that the client should ask for instead: without "..", or with a slash at its end
 }
 
-// Match finds the route for a path within the object, which is escaped.
+// Match finds the route for a path within the object, which is escaped. No route matches an ambiguous path; see isAmbiguous.
 func (t *Table) Match(method, at string) Match {
-	if !strings.HasPrefix(at, "/") {
+	if !strings.HasPrefix(at, "/") || isAmbiguous(at) {
 		return Match{}
 	}
 	m := Match{Moved: clean(at)}
@@ -144,6 +147,27 @@ func (t *Table) function(method, at string) string {
 	}
 	return ""
 }
+
+// isAmbiguous reports whether an escaped path could have different segments for another parser. The route, and with it the access
+// rule, is chosen by the escaped path, while the script and most proxies work with the unescaped one. Some parsers also treat a
+// backslash as a slash, or stop at a control character.
+func isAmbiguous(escaped string) bool {
+	for segment := range strings.SplitSeq(escaped, "/") {
+		text, err := url.PathUnescape(segment)
+		if err != nil {
+			text = segment // a pattern may contain a literal percent sign
+		}
+		if text != segment && (text == "." || text == "..") {
+			return true
+		}
+		if strings.ContainsFunc(text, isSeparatorOrControl) {
+			return true
+		}
+	}
+	return false
+}
+
+func isSeparatorOrControl(r rune) bool { return r == '/' || r == '\\' || r < ' ' || r == 0x7f }
 
 // clean gives a path, which is escaped, without empty parts, "." and "..".
 func clean(at string) string {

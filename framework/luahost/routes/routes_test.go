@@ -42,8 +42,18 @@ func TestMatch(t *testing.T) {
 		{shop, "POST /", Match{Pattern: "POST /{$}"}},
 		{shop, "PUT /", Match{}},
 		{shop, "GET /items/7", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "7"}}}},
-		{shop, "HEAD /items/a%2Fb%20c", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "a/b c"}}}},
-		{shop, "GET /items/%2e%2e", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: ".."}}}},
+		{shop, "HEAD /items/a%252Fb%20c", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "a%2Fb c"}}}},
+		{shop, "GET /items/%2e%2e%2e", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "..."}}}},
+		{shop, "GET /items/a%2Fb", Match{}},
+		{shop, "GET /items/a%2fb", Match{}},
+		{shop, "GET /items/%2e%2e", Match{}},
+		{shop, "GET /files/.%2E/x", Match{}},
+		{shop, "GET /files/%2e/x", Match{}},
+		{shop, "GET /files/a%5Cb", Match{}},
+		{shop, "GET /files/a%00.png", Match{}},
+		{shop, "GET /files/a%0D%0Ab", Match{}},
+		{shop, "GET /files/a%2Fb/../c", Match{}},
+		{shop, "GET /%2F", Match{}},
 		{shop, "GET /items/%FF", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "\ufffd"}}}},
 		{shop, "GET /items/", Match{}},
 		{shop, "GET /items/7/", Match{}},
@@ -91,6 +101,7 @@ func TestMistakes(t *testing.T) {
 		"GET /items/:id":    "write {name} for one part of a path",
 		"GET /static/*":     "write {name} for one part of a path",
 		"GET //x/../y":      `no request has such a path; write "GET /y"`,
+		"GET /a%2Fb":        "no request can match",
 		"GET /{id":          "bad wildcard segment (must end with '}')",
 		"GET /{a}/{a}":      `duplicate wildcard name "a"`,
 		"GET /x-{a}":        "bad wildcard segment (must start with '{')",
@@ -150,6 +161,28 @@ func TestAccess(t *testing.T) {
 			t.Errorf("%v at %s: got %q, want %q", c.access, c.path, got, c.want)
 		}
 	}
+}
+
+// FuzzWildcards checks that a wildcard never holds a path that belongs to another route, or that leaves its directory.
+func FuzzWildcards(f *testing.F) {
+	made := table(f, "", "GET /admin/{private...}", "GET /one/{segment}", "GET /{rest...}")
+	for _, path := range []string{"/admin%2Fx", "/one/a%2fb", "/%2e%2e/x", "/x/.%2e", "/a%5Cb", "/%2Fadmin/x", "/admin%2F\"", "/a%00"} {
+		f.Add(path)
+	}
+	f.Fuzz(func(t *testing.T, path string) {
+		u, err := url.ParseRequestURI(path)
+		if err != nil {
+			return
+		}
+		for _, v := range made.Match("GET", u.EscapedPath()).Values {
+			isClean := clean("/"+v.Value) == "/"+v.Value && !strings.ContainsAny(v.Value, "\\\x00")
+			hasSlash := v.Name == "segment" && strings.Contains(v.Value, "/")
+			isPrivate := v.Name == "rest" && strings.HasPrefix(v.Value, "admin/")
+			if !isClean || hasSlash || isPrivate {
+				t.Errorf("%q sets {%s} to %q", path, v.Name, v.Value)
+			}
+		}
+	})
 }
 
 // FuzzMatch: a redirect stays at the site, and leads to the route that was found, at once.
