@@ -37,13 +37,26 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (fie
 		return nil, err
 	}
 	message := fmt.Sprintf("The folder is stored; files: %d, old ones deleted: %d", stored, deleted)
-	return fields{"message", message, "object_id", object, "prefix", f.Folder, "stored", stored, "deleted", deleted}, nil
+	if t.skipped > 0 {
+		message += fmt.Sprintf(", hidden files skipped: %d (such as %q)", t.skipped, t.firstSkipped)
+	}
+	return fields{
+		"message", message,
+		"object_id", object,
+		"prefix", f.Folder,
+		"stored", stored,
+		"deleted", deleted,
+		"skipped", some(t.skipped),
+	}, nil
 }
 
 // folderTar is a folder as tar writes it. One that breaks off has no end, where package tar finds one between two files.
 type folderTar struct {
 	*tar.Reader
 	body *body
+
+	skipped      int // number of hidden files
+	firstSkipped string
 }
 
 // next goes on to the next file. After the last one it gives io.EOF, once the body has ended.
@@ -58,6 +71,9 @@ func (t *folderTar) next() (name string, r io.Reader, err error) {
 			return "", nil, io.EOF
 		case err != nil:
 			return "", nil, badTar(err)
+		case h.Typeflag != tar.TypeDir && host.IsHiddenFile(h.Name):
+			t.skipped++
+			t.firstSkipped = cmp.Or(t.firstSkipped, clip(strings.TrimPrefix(h.Name, "./")))
 		case h.Typeflag == tar.TypeReg:
 			return strings.TrimPrefix(h.Name, "./"), t, nil
 		case h.Typeflag != tar.TypeDir && h.Typeflag != tar.TypeXGlobalHeader: // git writes the last

@@ -111,3 +111,20 @@ func TestPutFolder(t *testing.T) {
 		t.Errorf("an archive without end ends with %v", bodyError(err))
 	}
 }
+
+// TestPutFolderSkipsHiddenFiles checks that a folder upload neither stores hidden files nor keeps earlier ones.
+func TestPutFolderSkipsHiddenFiles(t *testing.T) {
+	s := open(t, "a.lua", echo)
+	s.do("PUT", "/objects/a?file=.site/.env", "an earlier secret")
+	s.do("PUT", "/objects/a?file=.site/old.js", "old")
+	archive := tarOf(t, "./", "./.env=1", ".git/", ".git/config=1", "docs/.htpasswd=1", ".link>/etc",
+		".well-known/.key=1", ".well-known/a=open")
+	got := s.do("PUT", "/objects/a?files=true&prefix=.site/", archive)
+	if !strings.Contains(got.body, `"stored":1,"deleted":1,"skipped":5`) || !strings.Contains(got.body, `such as \".env\"`) {
+		t.Errorf("got %d %s", got.StatusCode, got.body)
+	}
+	want := map[string]string{".site/old.js": " old", ".site/.well-known/a": "application/octet-stream open"}
+	if d := cmp.Diff(want, s.filesOf(t, "a")); d != "" {
+		t.Errorf("the files (-want +got):\n%s", d)
+	}
+}

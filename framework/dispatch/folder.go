@@ -54,7 +54,7 @@ func (d *Dispatcher) PutFolder(ctx context.Context, f host.FolderChange, life ui
 		if err != nil {
 			return done{}, err
 		}
-		old := outdated(there, files)
+		old := outdated(f.Folder, there, files)
 		deleted = len(old)
 		for _, name := range old {
 			if err := tx.DeleteFile(ctx, name); err != nil {
@@ -87,7 +87,8 @@ func (d *Dispatcher) DropFiles(object id.Object, files []storage.FileChange) {
 
 // outdated names the files of a folder that no page needs any more. Who has opened a page a moment ago still asks for the files of
 // the build that was there then, however old it was. So a file goes once another upload has replaced its build for stayOpen.
-func outdated(there []storage.File, files []storage.FileChange) (names []string) {
+// Hidden files are never part of a build and may hold secrets, so they are outdated at once.
+func outdated(folder string, there []storage.File, files []storage.FileChange) (names []string) {
 	put := make(map[string]bool, len(files))
 	for i := range files {
 		put[files[i].Name] = true
@@ -99,7 +100,9 @@ func outdated(there []storage.File, files []storage.FileChange) (names []string)
 		}
 	}
 	for i := range there {
-		if f := &there[i]; !put[f.Name] && f.Time.Before(replaced.Add(-oneUpload)) {
+		f := &there[i]
+		isHidden := host.IsHiddenFile(strings.TrimPrefix(f.Name, folder))
+		if !put[f.Name] && (isHidden || f.Time.Before(replaced.Add(-oneUpload))) {
 			names = append(names, f.Name)
 		}
 	}

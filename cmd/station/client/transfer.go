@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/cmd/station/cli"
+	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -61,12 +62,15 @@ func (c *call) put(path string, header http.Header, label, from string) error {
 	return c.upload(path, header, label, in)
 }
 
-// putTar sends a folder as the body of a PUT, as tar writes it.
+// putTar sends a folder as the body of a PUT, as tar writes it. It skips hidden files and lists them on standard error.
 func (c *call) putTar(path string, header http.Header, label, from string) error {
 	in, out := io.Pipe()
+	folder := &visibleFS{FS: os.DirFS(from)}
+	done := make(chan struct{})
 	go func() {
+		defer close(done)
 		t := tar.NewWriter(out)
-		err := t.AddFS(os.DirFS(from))
+		err := t.AddFS(folder)
 		if err == nil {
 			err = t.Close()
 		}
@@ -75,8 +79,40 @@ func (c *call) putTar(path string, header http.Header, label, from string) error
 		}
 		_ = out.CloseWithError(err) // it never fails
 	}()
-	return c.upload(path, header, label, in)
+	err := c.upload(path, header, label, in) // closes the pipe, which stops the goroutine
+	<-done
+	for _, name := range folder.skipped {
+		fmt.Fprintf(c.ErrOrStderr(), "Skipped %s: hidden files are not uploaded with a folder.\n", cli.Visible(name, ""))
+	}
+	return err
 }
+
+// visibleFS omits hidden files from directory listings, so that they never leave this machine.
+type visibleFS struct {
+	fs.FS
+
+	skipped []string
+}
+
+// ReadDir implements fs.ReadDirFS.
+func (v *visibleFS) ReadDir(dir string) ([]fs.DirEntry, error) {
+	entries, err := fs.ReadDir(v.FS, dir)
+	var visible []fs.DirEntry
+	for _, entry := range entries {
+		if host.IsHiddenFile(entry.Name()) {
+			v.skipped = append(v.skipped, filepath.Join(dir, entry.Name()))
+		} else {
+			visible = append(visible, entry)
+		}
+	}
+	return visible, err
+}
+
+// ReadLink implements fs.ReadLinkFS.
+func (v *visibleFS) ReadLink(name string) (string, error) { return fs.ReadLink(v.FS, name) }
+
+// Lstat implements fs.ReadLinkFS.
+func (v *visibleFS) Lstat(name string) (fs.FileInfo, error) { return fs.Lstat(v.FS, name) }
 
 // upload sends what is read of in as the body of a PUT, and closes it.
 func (c *call) upload(path string, header http.Header, label string, in io.ReadCloser) error {
