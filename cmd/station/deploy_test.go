@@ -1,12 +1,14 @@
 package main_test
 
 import (
+	"bufio"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
 	"errors"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -50,6 +52,31 @@ func TestDeployNginx(t *testing.T) {
 	s.checkSite(c, "203.0.113.7")
 	if r := ask(t, c, "GET", "http://shop.example.com/cart?id=1", "", nil); r.header.Get("Location") != "https://shop.example.com/cart?id=1" {
 		t.Errorf("without HTTPS a visitor gets %s and is led to %q", r, r.header.Get("Location"))
+	}
+	s.end()
+}
+
+// TestDeployNginxOtherSite checks that the nginx of DEPLOY.md exposes only the site that it names.
+func TestDeployNginxOtherSite(t *testing.T) {
+	s := launchDeployed(t, "127.0.0.1:8080")
+	s.saveSite("192.168.1.20") // for the local network
+	certificate, trusted := testCertificate(t, t.TempDir())
+	const certificates = "/etc/letsencrypt/live/shop.example.com/"
+	paths := strings.NewReplacer(
+		"http://127.0.0.1:8080", s.door, certificates+"fullchain.pem", certificate, certificates+"privkey.pem", certificate)
+	dial := throughNginx(t, paths.Replace(deployBlock(t, "nginx", "listen 443"))).Transport.(*http.Transport).DialContext
+	for _, target := range []string{"/seen/", "https://shop.example.com/seen/"} {
+		plain, err := dial(t.Context(), "tcp", ":443")
+		if err != nil {
+			t.Fatal(err)
+		}
+		conn := tls.Client(plain, trusted)
+		_, sendErr := io.WriteString(conn, "GET "+target+" HTTP/1.1\r\nHost: 192.168.1.20\r\nConnection: close\r\n\r\n")
+		status, readErr := bufio.NewReader(conn).ReadString('\n')
+		err = errors.Join(sendErr, readErr, plain.Close())
+		if err != nil || !strings.HasPrefix(status, "HTTP/1.1 4") {
+			t.Errorf("GET %s: got %q, %v; want it refused", target, status, err)
+		}
 	}
 	s.end()
 }
@@ -121,8 +148,8 @@ func (s *station) checkSite(c *http.Client, from string) {
 		s.t.Errorf("a visitor who logs in gets %s with the cookie %q", r, cookie)
 	}
 	header["Cookie"], _, _ = strings.Cut(cookie, ";")
-	want := `{"host":"shop.example.com","id":"1","ip":"` + from + `","path":"/seen/a%2Fb","secure":true,"session":"secret"}`
-	if r := ask(s.t, c, "GET", site+"/seen/a%2Fb?id=1", "", header); strings.TrimSpace(r.body) != want {
+	want := `{"host":"shop.example.com","id":"1","ip":"` + from + `","path":"/seen/a%3Fb","secure":true,"session":"secret"}`
+	if r := ask(s.t, c, "GET", site+"/seen/a%3Fb?id=1", "", header); strings.TrimSpace(r.body) != want {
 		s.t.Errorf("the site sees %s, want %s", r, want)
 	}
 }

@@ -22,7 +22,7 @@ const (
 	slowerPages = 2               // times what they took without an attack
 )
 
-var memberLink = regexp.MustCompile(`<a href="http://[^/]*(/login/[^"]*)`)
+var memberLink = regexp.MustCompile(`<a href="https?://[^/]*(/login/[^"]*)`)
 
 // addMember has the operator add somebody to a site that uses login.lua, who chooses the password "correct horse". It gives
 // the cookie of their browser.
@@ -39,6 +39,14 @@ func addMember(t *testing.T, c *http.Client, s *station, object, name string) (c
 		t.Fatalf("%s cannot choose a password: %s", name, r)
 	}
 	return cookie
+}
+
+// exampleHost returns a name for `object.host`. Requests with X-Forwarded-For cannot use names that end in .localhost.
+func exampleHost(object string) string { return strings.ReplaceAll(object, "_", "-") + ".example" }
+
+// exampleSite returns the URL of an object that has exampleHost as its name.
+func exampleSite(object, address string) string {
+	return strings.Replace(address, "127.0.0.1", exampleHost(object), 1)
 }
 
 // strangers try passwords for ada, or for any names, from a few addresses or from thousands.
@@ -58,14 +66,15 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 	}
 	for _, a := range strangers {
 		const script = "object.access = 'public'\nlocal login = require 'login'\nfunction GET(_, call) return login.page(call) end\n"
-		if err := writeNew(filepath.Join(scripts, a.object+".lua"), script); err != nil {
+		host := fmt.Sprintf("object.host = %q\n", exampleHost(a.object))
+		if err := writeNew(filepath.Join(scripts, a.object+".lua"), host+script); err != nil {
 			t.Fatal(err)
 		}
 	}
 	s := launchIn(t, work)
 	for _, a := range strangers {
 		t.Run(a.object, func(t *testing.T) {
-			c, site := newClient(), siteOf(a.object, s.door)
+			c, site := newClient(), exampleSite(a.object, s.door)
 			home := addMember(t, c, s, a.object, "ada")
 			attack := strike(t, site, a.addresses, a.names)
 			defer func() { attack.end() }()

@@ -1,8 +1,10 @@
 package main_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"strings"
@@ -12,6 +14,7 @@ import (
 // TestOddRequests sends to websites that people copy what no form of theirs sends. None of it may be a mistake of the script, and
 // whatever was stored, all pages can still be shown.
 func TestOddRequests(t *testing.T) {
+	needElsewhere(t)
 	s := launchRecipes(t)
 	shell(t, s.cmd.Dir, s.url, "station new guestbook --site")
 	until(t, "the new website answers", func() bool {
@@ -54,10 +57,11 @@ func TestOddRequests(t *testing.T) {
 					t.Fatal(err)
 				}
 				header := map[string]string{"Content-Type": "application/json", "Cookie": cookies[form.object]}
+				client, at := c, site
 				if from != "" {
-					header["X-Forwarded-For"] = from
+					client, at = clientAt(from), siteOf(form.object, s.door)
 				}
-				r := ask(t, c, "POST", site+form.path, string(body), header)
+				r := ask(t, client, "POST", at+form.path, string(body), header)
 				if r.status >= http.StatusInternalServerError {
 					t.Errorf("%.200s gives %.300s", body, r)
 				}
@@ -80,12 +84,12 @@ func TestOddRequests(t *testing.T) {
 					send(request, "")
 				}
 				long := strings.Repeat(`"`, 1<<17) // a page has five bytes for each
-				for request[field] = long; long != "" && send(request, "10.0.0.1") >= http.StatusBadRequest; request[field] = long {
+				for request[field] = long; long != "" && send(request, elsewhere) >= http.StatusBadRequest; request[field] = long {
 					long = long[:len(long)/2]
 				}
 				for i := range 50 {
 					if long != "" && field == "text" {
-						send(request, fmt.Sprintf("10.0.1.%d", i))
+						send(request, fmt.Sprintf("127.0.1.%d", i+1))
 					}
 				}
 			}
@@ -95,4 +99,14 @@ func TestOddRequests(t *testing.T) {
 		})
 	}
 	s.end()
+}
+
+// clientAt is like newClient, but connects from another loopback address.
+func clientAt(ip string) *http.Client {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		_, port, _ := net.SplitHostPort(address)
+		return dialer.DialContext(ctx, network, "127.0.0.1:"+port)
+	}
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 }

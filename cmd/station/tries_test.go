@@ -44,6 +44,11 @@ func TestTries(t *testing.T) {
 	}
 	data := t.TempDir()
 	cmd := starting(t, folder, data)
+	config := filepath.Join(t.TempDir(), "station.hcl")
+	if err := writeNew(config, "transport \"http\" {\n  listen = \"127.0.0.1:0\"\n  serves = \"objects\"\n  rate = 0\n}\n"); err != nil {
+		t.Fatal(err)
+	}
+	cmd.Args = append(cmd.Args, "--config", config)
 	cmd.Args = append(cmd.Args, "--no-jobs") // else they would run between two looks at the station
 	s := launch(t, cmd)
 	v := &tries{station: s, data: data, chance: rand.New(rand.NewPCG(uint64(seed), 0)), client: newClient(), known: map[string]string{}, keys: map[string]string{}}
@@ -223,11 +228,11 @@ func (v *tries) call(a *attempt) reply {
 		header = map[string]string{}
 	}
 	header["User-Agent"] = "tries"
+	header["Host"] = strings.TrimPrefix(siteOf(a.object, v.url), "http://") // as in a try
 	if a.visitor {
-		header["X-Forwarded-For"] = "127.0.0.1"
-		defer v.client.CloseIdleConnections() // what comes on this one is a visitor's
+		return v.do(a.method, v.door+a.path, header, a.body)
 	}
-	return v.do(a.method, "http://"+a.object+".localhost"+v.url[strings.LastIndexByte(v.url, ':'):]+a.path, header, a.body)
+	return v.do(a.method, v.url+a.path, header, a.body)
 }
 
 func (v *tries) do(method, url string, header map[string]string, body []byte) reply {
@@ -236,6 +241,7 @@ func (v *tries) do(method, url string, header map[string]string, body []byte) re
 	if err != nil {
 		v.t.Fatal(err)
 	}
+	req.Host = header["Host"]
 	for name, value := range header {
 		req.Header.Set(name, value)
 	}

@@ -43,6 +43,23 @@ func senderOf(r *http.Request) sender {
 	return stranger
 }
 
+// hidesOrigin reports whether a browser did not say where a request comes from. Over plain HTTP, a site's own form looks like this
+// if its page has the referrer policy no-referrer. Any other site can send the same headers, so the request counts as cross-site.
+func hidesOrigin(r *http.Request) bool {
+	return first(r, "Origin") == "null" && first(r, "Sec-Fetch-Site") == ""
+}
+
+const hiddenOriginMessage = "ignoring the cookies of a request with Origin: null; " +
+	"if it came from the site's own page, use HTTPS or change the referrer policy from no-referrer to same-origin"
+
+// isConsoleCodeRequest reports whether a page with the console's origin is loading the response as a script or style sheet.
+// Sandboxed object pages have no origin, so browsers mark their requests as cross-site.
+func isConsoleCodeRequest(r *http.Request) bool {
+	return first(r, "Sec-Fetch-Site") == "same-origin" && slices.Contains(codeDestinations, first(r, "Sec-Fetch-Dest"))
+}
+
+var codeDestinations = []string{"script", "style", "xslt", "worker", "sharedworker", "serviceworker", "audioworklet", "paintworklet"}
+
 func isOrigin(origin, host string) bool {
 	u, err := url.Parse(origin)
 	return err == nil && strings.EqualFold(u.Host, host)

@@ -1,0 +1,103 @@
+package api
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/framework/kernel"
+)
+
+// TestSiteHasOnlyItsOwnNames checks that a visitor cannot avoid a proxy's rule for a host name by using another name for the site.
+func TestSiteHasOnlyItsOwnNames(t *testing.T) {
+	const page = " function GET() return 'page' end"
+	s := open(t,
+		"staff.lua", "object = { access = 'public', cors = '*', host = { 'staff.example.com', '192.0.2.9', '2001:db8::9' } }"+page,
+		"api.lua", "object.access = 'public'"+page)
+	public := s.at(kernel.Serving{ObjectsOnly: true})
+	const (
+		proxied = "proxied"
+		remote  = "remote"
+		local   = "local"
+	)
+	for _, c := range []struct {
+		at                   *station
+		from, method, target string
+		status               int
+	}{
+		{public, proxied, "GET", "staff.example.com/", 200},
+		{public, proxied, "GET", "STAFF.example.com:443/", 200},
+		{public, proxied, "GET", "[2001:db8::9]/", 200},
+		{public, proxied, "GET", "203.0.113.5/objects/api", 200},
+		{public, remote, "GET", "staff.example.com./", 200},
+		{public, local, "GET", "staff.localhost/", 200},
+		{s, local, "GET", "localhost/objects/staff", 200},
+
+		{public, proxied, "GET", "staff.localhost/", 404},
+		{public, proxied, "GET", "STAFF.LocalHost:8080/", 404},
+		{public, proxied, "GET", "api.localhost/", 404},
+		{public, remote, "GET", "staff.localhost/", 404},
+		{s, proxied, "GET", "staff.localhost/", 404},
+
+		{public, proxied, "GET", "203.0.113.5/objects/staff", 404},
+		{public, proxied, "GET", "localhost/objects/st%61ff/", 404},
+		{public, proxied, "POST", "203.0.113.5/objects/staff", 404},
+		{public, proxied, "OPTIONS", "203.0.113.5/objects/staff", 404},
+		{public, remote, "GET", "203.0.113.5/objects/staff", 404},
+		{s, proxied, "GET", "localhost/objects/staff", 404},
+		{s, proxied, "GET", "localhost/objects/staff@here", 404},
+
+		{public, proxied, "GET", "staff.example.com./", 403},
+		{public, proxied, "GET", "staff.localhost./", 403},
+		{public, proxied, "GET", "[::ffff:192.0.2.9]/", 404},
+		{public, proxied, "GET", "[2001:db8:0::9]/", 404},
+		{public, proxied, "GET", "2001:db8::9:80/", 403},
+	} {
+		host, path, _ := strings.Cut(c.target, "/")
+		r := httptest.NewRequestWithContext(t.Context(), c.method, "/"+path, http.NoBody)
+		r.Host = host
+		if c.from != remote {
+			r.RemoteAddr = "127.0.0.1:9"
+		}
+		if c.from == proxied {
+			r.Header.Set("X-Forwarded-For", "127.0.0.1") // a careless proxy lets the client choose this
+		}
+		if c.method == http.MethodOptions {
+			r.Header.Set("Origin", "https://other.example")
+			r.Header.Set("Access-Control-Request-Method", "GET")
+		}
+		if got := c.at.send(r); got.StatusCode != c.status {
+			t.Errorf("%s %s (%s): got %d %s, want %d", c.method, c.target, c.from, got.StatusCode, got.body, c.status)
+		}
+	}
+}
+
+// TestForwardedProto checks that X-Forwarded-Proto is read as a list, of which only the values of trusted proxies count.
+func TestForwardedProto(t *testing.T) {
+	l := &listener{Serving: kernel.Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	const oneProxy, twoProxies = "198.51.100.1", "198.51.100.1, 10.0.0.2"
+	for _, c := range []struct {
+		forwardedFor string
+		proto        []string
+		want         bool
+	}{
+		{oneProxy, nil, false},
+		{oneProxy, []string{"http"}, false},
+		{oneProxy, []string{"https, https"}, true},
+		{oneProxy, []string{"https,HTTPS"}, true},
+		{oneProxy, []string{"http", "http,\thttps"}, true},
+		{oneProxy, []string{"https, http"}, false},
+		{twoProxies, []string{"https"}, true},
+		{twoProxies, []string{"https, http"}, true},
+		{twoProxies, []string{"https", "http"}, true},
+		{twoProxies, []string{"https, http, http"}, false},
+	} {
+		header := http.Header{"X-Forwarded-For": {c.forwardedFor}, "X-Forwarded-Proto": c.proto}
+		x := exchange{listener: l, r: &http.Request{RemoteAddr: "127.0.0.1:9", Header: header}}
+		if _, secure := x.findClient(); secure != c.want {
+			t.Errorf("%q for %q: secure is %v, want %v", c.proto, c.forwardedFor, secure, c.want)
+		}
+	}
+}
