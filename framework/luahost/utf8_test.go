@@ -25,6 +25,7 @@ func TestUTF8(t *testing.T) {
 		{`return { utf8.key(" ADA \194\160 Löve "), utf8.key("ada lo\204\136ve"), utf8.key("Σ"), utf8.key("नमस्ते"), utf8.key("o'Neil@example.com"), #utf8.key(("é"):rep(100)) }`,
 			`["ada löve","ada löve","σ","नमस्ते","o'neil@example.com",200]`},
 		{`for _, name in ipairs{ "", " ", "a\nb", "ada\226\128\139", "\226\128\174ada", "ada\194\173", "a\255", ("a"):rep(101), ("\239\183\186"):rep(100) } do assert(utf8.key(name) == nil, name) end return 1`, "1"},
+		{`return utf8.normalize("u\204\136 \255 ²") == "\195\188 \255 ²"`, "true"},
 		{`return utf8.sub("a\255é€", 2, 3) == "\255é"`, "true"},
 	} {
 		want(t, newFake(), c.body, c.want)
@@ -50,4 +51,5 @@ func TestUTF8(t *testing.T) {
 	for _, call := range []string{"utf8.len(s)", "utf8.sub(s, -1)", "utf8.offset(s, 1e9)", "utf8.offset(s, -1e9)", "utf8.codepoint(s, 1, 1000)", "utf8.char(65)", "utf8.key(s)", "utf8.key(utf8.sub(s, 1, 100))"} {
 		_ = wantError(t, newFake(), "local s = ('é'):rep(1e6) while true do "+call+" end", errs.Limit, "step_limit")
 	}
+	_ = wantError(t, newFake(), "local s = ('é'):rep(1e4) while true do utf8.normalize(s) end", errs.Limit, "step_limit")
 }

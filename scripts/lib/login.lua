@@ -30,6 +30,8 @@ local most_browsers = 50  -- of an account; one more logs out the oldest
 local period = 15 * minute
 local most_wrong = 10     -- passwords in a period from one address
 local attack = 200        -- wrong ones in a period from all addresses: then each has one try
+local max_password = 1024 -- bytes
+local max_echo = 4096     -- bytes of a field that the form shows again
 
 local form, password_form, accounts_page = embed "form.html", embed "password.html", embed "accounts.html"
 
@@ -38,6 +40,25 @@ local function key_of(name) return "login:user:" .. (utf8.key(text(name)) or "")
 local function find(name) return state.get(key_of(name)) end
 local function save(account) state.set(key_of(account.name), account) end
 local function existing(name) return find(name) or error("there is no account " .. text(name)) end
+
+-- Returns a field for use in a response, or "" if it is too long. A visitor must not be able to make the response exceed a limit.
+local function bounded(value) return #text(value) <= max_echo and text(value) or "" end
+
+-- Returns a password in the form that is stored: keyboards send "ü" as one character or as two.
+local function normalized(password)
+  password = text(password)
+  return #password <= 3 * max_password and utf8.normalize(password) or password -- a longer one is too long in any form
+end
+
+-- Over plain HTTP, a page with the referrer policy no-referrer sends its forms with "Origin: null". The station cannot tell them
+-- from forged requests and ignores their cookies, so logging in or out would silently do nothing.
+local function check_origin(call)
+  local headers = call.headers or {}
+  if headers.origin == "null" and not headers["sec-fetch-site"] then
+    fail(403, "origin_hidden", "Your browser did not say which website sent this form, so it was not accepted. " ..
+      "The website's owner can fix this by using HTTPS, or by changing the referrer policy from no-referrer to same-origin.")
+  end
+end
 
 -- The cookie has a secret token and the name of an account. It stays after a logout: the browser is known then, and
 -- its owner can log in however many strangers try passwords.
@@ -72,7 +93,8 @@ function login.enter(call, name, password)
   end
   if count == most_browsers then account.browsers[oldest] = nil end
 
-  account.browsers[crypto.sha256(token)] = { ends = time.now() + stay, proof = password and crypto.hmac_sha256(token, password) }
+  local proof = password and crypto.hmac_sha256(token, normalized(password))
+  account.browsers[crypto.sha256(token)] = { ends = time.now() + stay, proof = proof }
   save(account)
   call.cookies.login = token .. " " .. account.name
 end
@@ -87,12 +109,13 @@ local function show(call, template, title, values, status)
 end
 
 local function ask(call, status, values)
-  values.name, values.back, values.is_admin, values.mails = text(values.name), text(values.back), is_admin(call), login.mails
+  values.name, values.back, values.is_admin, values.mails = bounded(values.name), bounded(values.back), is_admin(call), login.mails
   return show(call, form, values.user and "Hello " .. values.user .. "!" or "Log in", values, status)
 end
 
 -- Answers with the form. Who logs in there comes back to the page that they asked for.
 function login.page(call)
+  check_origin(call)
   local query = call.raw_query ~= "" and "?" .. call.raw_query or ""
   return ask(call, 401, { back = call.method == "GET" and call.path .. query })
 end
@@ -100,10 +123,13 @@ end
 route("GET /login", function(request, call) return ask(call, 200, { user = login.user(call), back = request.back }) end)
 
 route("POST /logout", function(_, call)
-  local browser, account = browser_of(call)
+  check_origin(call)
+  local browser, account, token = browser_of(call)
   if browser then
     browser.ends = 0
     save(account)
+    -- Chrome keeps even no-store pages for the Back button until a cookie changes, and the login cookie stays as it is.
+    call.cookies.logout = { value = crypto.sha256(token):sub(1, 8), max_age = 60 }
   end
   return nil, 303, { Location = "/" }
 end)
@@ -122,7 +148,15 @@ local function is_right(password, account, browser, token)
   return false
 end
 
+-- Checks the normalized password, then the password as it was typed: older versions of this module stored that form.
+local function matches(typed, account, browser, token)
+  local password = normalized(typed)
+  if #password <= max_password and is_right(password, account, browser, token) then return true end
+  return typed ~= password and #typed <= max_password and is_right(typed, account, browser, token)
+end
+
 route("POST /login", function(request, call)
+  check_origin(call)
   local key, password, now = key_of(request.name), text(request.password), time.now()
   local browser, account, token = browser_of(call)
   if not account or key_of(account.name) ~= key then browser, account = nil, state.get(key) end
@@ -134,23 +168,28 @@ route("POST /login", function(request, call)
     local wait = ("There were too many wrong passwords. Try again in %d min."):format(math.ceil((period - now % period) / minute))
     return ask(call, 429, { wrong = wait, name = request.name, back = request.back })
   end
-  if #password > 1024 or not is_right(password, account, browser, token) then
-    state.incr(all)
-    state.incr(own)
-    for _, row in ipairs(state.list{ prefix = "login:wrong:", limit = 10 }) do
-      if row.key < all then state.delete(row.key) end -- of an earlier period
-    end
-    return ask(call, 401, { wrong = "The name or the password is wrong.", name = request.name, back = request.back })
-  end
 
+  -- A call that fails is rolled back, and the count with it. So count the attempt and render the refusal first: if either fails,
+  -- the password has not been checked, and the visitor learns nothing.
+  for _, row in ipairs(state.list{ prefix = "login:wrong:", limit = 10 }) do
+    if row.key < all then state.delete(row.key) end -- of an earlier period
+  end
+  local all_before, own_before = state.get(all), state.get(own)
+  state.incr(all)
+  state.incr(own)
+  local page, status, media = ask(call, 401, { wrong = "The name or the password is wrong.", name = request.name, back = request.back })
+  if not matches(password, account, browser, token) then return page, status, media end
+
+  state.set(all, all_before)
+  state.set(own, own_before)
   login.enter(call, request.name, password)
-  local back = text(request.back) -- only a path of this site: //example.com and /\example.com are others
+  local back = bounded(request.back) -- only a path of this site: //example.com and /\example.com are others
   return nil, 303, { Location = back:find("^/[!-~]*$") and not back:find("^/[/\\]") and back or "/" }
 end)
 
 local function wrong_password(password)
   if (utf8.len(password) or #password) < 8 then return "Use at least 8 characters for the password." end
-  if #password > 1024 then return "The password is too long." end
+  if #password > max_password then return "The password is too long." end
 end
 
 -- "Trainer" and " trainer" are one role.
@@ -163,9 +202,10 @@ function login.add(name, password, role)
   name = text(name):match("^%s*(.-)%s*$")
   if not utf8.key(name) then return nil, "Write a name of 1 to 100 characters." end
   if find(name) then return nil, "There is an account " .. name .. " already." end
-  local wrong = password and wrong_password(text(password))
+  password = password and normalized(password)
+  local wrong = password and wrong_password(password)
   if wrong then return nil, wrong end
-  save{ name = name, role = role_of(role), password = password and crypto.hash_password(text(password)), browsers = {} }
+  save{ name = name, role = role_of(role), password = password and crypto.hash_password(password), browsers = {} }
   return true
 end
 
@@ -187,6 +227,16 @@ function login.list(page)
   return rows, more
 end
 
+-- A name is one path segment of a link, which cannot contain a slash or a backslash, or be "." or "..". These become ~2F, ~5C and ~2E.
+local function to_segment(name)
+  local unsafe = name:find("^%.%.?$") and "%." or "[/\\~]"
+  return html.url((name:gsub(unsafe, function(c) return ("~%02X"):format(c:byte()) end)))
+end
+
+local function from_segment(segment)
+  return (text(segment):gsub("~(%x%x)", { ["2E"] = ".", ["2F"] = "/", ["5C"] = "\\", ["7E"] = "~" }))
+end
+
 -- Gives a link at which the owner of an account chooses a new password, once and within a week. The second result says
 -- whether its beginning is a guess: operators have an address of their own, and strangers may have made theirs up.
 function login.link(call, name)
@@ -197,7 +247,7 @@ function login.link(call, name)
   local host = not is_known and object and object.host
   if type(host) == "table" then host = host[1] end
   local address = login.address or host and "https://" .. host or (call.secure and "https://" or "http://") .. call.host
-  return address .. "/login/" .. html.url(account.name) .. "/" .. token, not (login.address or is_known)
+  return address .. "/login/" .. to_segment(account.name) .. "/" .. token, not (login.address or is_known)
 end
 
 -- Says whether links for an account may go out as mails.
@@ -226,7 +276,8 @@ route("POST /login/forgotten", function(request, call)
 end)
 
 local function choose(request, call)
-  local account, password, wrong = find(request.name), text(request.password), nil
+  check_origin(call)
+  local account, password, wrong = find(from_segment(request.name)), normalized(request.password), nil
   local link = account and account.link
   if not link or link.ends < time.now() or link.hash ~= crypto.sha256(request.token) then
     fail(410, "link_over", "This link is over. Log in with the password that you chose, or ask for a new link.")

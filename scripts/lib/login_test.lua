@@ -52,8 +52,8 @@ function test_a_link_gives_a_new_password_once()
   local old, new = visitor(), visitor()
   login.enter(old, "jo/é", "correct horse")
   local first, link = login.link(new, "jo/é"), login.link(new, "jo/é")
-  local token = link:match("^https://club.example/login/Jo%%2F%%C3%%A9/([%w_-]+)$")
-  local request = { name = "Jo/é", token = token, password = "1234567" }
+  local token = link:match("^https://club.example/login/Jo~2F%%C3%%A9/([%w_-]+)$")
+  local request = { name = "Jo~2Fé", token = token, password = "1234567" }
   assert(select(2, post("/login/{name}/{token}", request, new)) == 422 and login.user(old))
   request.password = "ééééééé8"
   assert(select(2, post("/login/{name}/{token}", request, new)) == 303)
@@ -63,6 +63,37 @@ function test_a_link_gives_a_new_password_once()
     local ok, refusal = pcall(route "GET /login/{name}/{token}", request, visitor())
     assert(not ok and refusal.code == "link_over")
   end
+end
+
+function test_an_attempt_is_counted_before_the_password_is_checked()
+  login.add("ada", "correct horse")
+  login.layout = "{{#broken}}"
+  for _, password in ipairs{ "wrong horse", "correct horse" } do
+    local call = visitor()
+    assert(not pcall(enter, call, "ada", password) and not login.user(call), "both must fail alike")
+  end
+end
+
+function test_a_correct_password_is_not_counted()
+  login.add("ada", "correct horse")
+  assert(enter(visitor(), "ada", "correct horse") == 303 and #state.keys("login:wrong:") == 0)
+end
+
+function test_passwords_are_normalized()
+  local composed, decomposed = "gr\195\188ne wiese", "gru\204\136ne wiese"
+  for name, stored in pairs{ ada = composed, bob = decomposed } do
+    login.add(name, stored)
+    for _, first in ipairs{ composed, decomposed } do
+      local call = visitor()
+      assert(enter(call, name, first) == 303, "in a new browser")
+      assert(enter(call, name, composed) == 303 and enter(call, name, decomposed) == 303, "in a known browser")
+    end
+  end
+  assert(enter(visitor(), "ada", "grune wiese") == 401)
+  assert(not login.add("cem", ("u\204\136"):rep(7)), "that is 7 characters")
+
+  state.set("login:user:old", { name = "old", password = crypto.hash_password(decomposed), browsers = {} })
+  assert(enter(visitor(), "old", decomposed) == 303, "a password that was stored without normalization")
 end
 
 function test_a_known_browser_has_tries_of_its_own()

@@ -159,6 +159,7 @@ export default [
 ["utf8.codepoint","(s, i?, j?)","Gives the characters that begin from byte `i` to byte `j` as numbers."],
 ["utf8.codes","(s)","Runs through the characters: gives the byte where each begins, and its number."],
 ["utf8.key","(name)","Gives a name as a key: names that look the same have the same one, as `\" ADA \"` and `\"ada\"`. Gives nil for a text that"],
+["utf8.normalize","(s)","Returns a string in Unicode Normalization Form C, so that `u` with a combining diaeresis equals `ü`."],
 ["utf8.len","(s, i?, j?)","Gives the number of characters, or nil and the first byte that is not UTF-8."],
 ["utf8.offset","(s, n, i?)","Gives the byte where the character number `n` begins, counted from byte `i`."],
 ["utf8.sub","(s, i, j?)","Gives the characters from `i` to `j`."],

@@ -5,14 +5,16 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 	"golang.org/x/text/secure/precis"
+	"golang.org/x/text/unicode/norm"
 
 	"github.com/dbbasic/station/framework/luahost/engine"
 )
 
-// utf8Functions are those of Lua 5.4, whose positions are bytes, sub, which counts characters, and key.
+// utf8Functions are those of Lua 5.4, whose positions are bytes, sub, which counts characters, key and normalize.
 func utf8Functions() functions {
 	return functions{
 		"char": utf8Char, "codepoint": utf8Codepoint, "codes": utf8Codes, "len": utf8Len, "offset": utf8Offset, "sub": utf8Sub, "key": utf8Key,
+		"normalize": utf8Normalize,
 	}
 }
 
@@ -168,6 +170,15 @@ func utf8Key(L *lua.LState) int {
 		return engine.Return(L, lua.LNil)
 	}
 	return engine.Return(L, lua.LString(key))
+}
+
+// utf8Normalize implements normalize(s), which returns s in Unicode Normalization Form C. Invalid UTF-8 is left unchanged.
+func utf8Normalize(L *lua.LState) int {
+	const maxExpansion = 3 // of NFC in UTF-8, see https://www.unicode.org/faq/normalization.html
+	s := engine.String(L, 1)
+	engine.Charge(L, 16+len(s)*16)
+	engine.Reserve(L, len(s)*maxExpansion)
+	return engine.Return(L, lua.LString(norm.NFC.String(s)))
 }
 
 // bytesOf gives how many bytes the first n characters have.
