@@ -1,5 +1,6 @@
 // What came of a call: the answer, and what it would change, send and log if it was only tried.
-import { html, useEffect, useState } from '../lib/preact.js';
+import { html, useMemo, useState } from '../lib/preact.js';
+import { Raster, isRaster } from './raster.js';
 import { pageOf } from './route.js';
 import { ahead, bytes, count, idOf, placed } from './words.js';
 import { Difference, Differences } from './change.js';
@@ -35,19 +36,14 @@ export const Status = ({ is }) => html`<b class=${toneOf(is)}>${is} ${words[is]}
 const bytesOf = base64 => Uint8Array.from(atob(base64), c => c.charCodeAt(0));
 
 function Picture({ answer, type }) {
-  const [url, setURL] = useState();
-  useEffect(() => {
-    const made = URL.createObjectURL(new Blob([answer.body_base64 ? bytesOf(answer.body_base64) : answer.body], { type }));
-    setURL(made);
-    return () => URL.revokeObjectURL(made);
-  }, [answer]);
-  return url && html`<img src=${url} alt="The answer" />`;
+  const content = useMemo(() => (answer.body_base64 ? bytesOf(answer.body_base64) : answer.body), [answer]);
+  return html`<${Raster} content=${content} type=${type} alt="The answer" />`;
 }
 
 // Body shows the body of an answer. Markup stays text.
 function Body({ answer, lines }) {
   const type = (answer.headers['Content-Type'] || '').split(';')[0];
-  if (type.startsWith('image/')) return html`<${Picture} answer=${answer} type=${type} />`;
+  if (isRaster(type)) return html`<${Picture} answer=${answer} type=${type} />`;
   if (answer.body_base64) return html`<p class="quiet">${bytes(answer.body_base64.length * 0.75)} of ${type || 'bytes'}</p>`;
   if (!answer.body) return answer.status !== 204 && html`<p class="quiet">The answer has no body.</p>`;
   return html`<${/\bjson$/.test(type) ? JsonText : Text} text=${answer.body} lines=${lines} />`;

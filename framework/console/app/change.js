@@ -3,6 +3,7 @@ import { html } from '../lib/preact.js';
 import { differences } from './compare.js';
 import { coloured, inLine } from './text.js';
 import { bytes, count } from './words.js';
+import { own } from './own.js';
 
 const isTable = v => typeof v === 'object' && v !== null && !Array.isArray(v);
 const written = v => JSON.stringify(v);
@@ -13,7 +14,6 @@ function changesOf(before, after, place = '') {
   if (Array.isArray(before) && Array.isArray(after)) return inLists(before, after, place);
   if (!isTable(before) || !isTable(after)) return [[place, before, after]];
   const names = new Set([...Object.keys(before), ...Object.keys(after)]);
-  const own = (table, name) => (Object.hasOwn(table, name) ? table[name] : undefined); // such as "constructor"
   return [...names].flatMap(name => changesOf(own(before, name), own(after, name), place ? `${place}.${name}` : name));
 }
 

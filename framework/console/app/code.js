@@ -11,6 +11,7 @@ import { Changes } from './diff.js';
 import { Editor } from './editor.js';
 import { Bar, Conflict, Message } from './codebar.js';
 import { tryNow } from './try.js';
+import { own } from './own.js';
 
 export function Code(props) {
   const source = useSource(props);
@@ -20,7 +21,7 @@ export function Code(props) {
   return html`<${Script} ...${props} source=${source} />`;
 }
 
-const modeOf = name => ({ lua: 'lua', html: 'html' })[/\w+$/.exec(name)] || 'text';
+const modeOf = name => own({ lua: 'lua', html: 'html' }, /\w+$/.exec(name)) || 'text';
 const lineInAddress = () => Number(params.value.get('line')) || undefined;
 
 // Module shows what belongs to all scripts.
@@ -116,7 +117,7 @@ function Script({ id, path, fresh, meta, source, onSaved }) {
       <${Editor}
         key=${file}
         memory=${`${id}/${file || ''}`}
-        text=${file ? files[file] || '' : text}
+        text=${file ? own(files, file) || '' : text}
         onInput=${write}
         mode=${modeOf(file || path)}
         label=${file ? `Text of ${file}` : 'Script'}

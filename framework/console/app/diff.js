@@ -2,6 +2,7 @@
 import { html, useMemo, useState } from '../lib/preact.js';
 import { differences, linesOf } from './compare.js';
 import { count } from './words.js';
+import { own } from './own.js';
 
 const around = 3; // equal lines that are shown beside a change
 const leastHidden = 6; // equal lines: fewer are shown
@@ -100,11 +101,12 @@ export function Diff({ from, to, name }) {
 export function Changes({ path, from, to }) {
   const folder = path.replace(/\.lua$/, '/');
   const names = [...new Set([...Object.keys(from.files), ...Object.keys(to.files)])].filter(
-    name => from.files[name] !== to.files[name],
+    name => own(from.files, name) !== own(to.files, name),
   );
+  const textOf = (source, name) => own(source.files, name) || '';
   const isAlone = !names.length;
   return html`
     ${(isAlone || from.text !== to.text) && html`<${Diff} from=${from.text} to=${to.text} name=${!isAlone && path} />`}
-    ${names.map(name => html`<${Diff} key=${name} from=${from.files[name] || ''} to=${to.files[name] || ''} name=${folder + name} />`)}
+    ${names.map(name => html`<${Diff} key=${name} from=${textOf(from, name)} to=${textOf(to, name)} name=${folder + name} />`)}
   `;
 }

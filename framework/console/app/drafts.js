@@ -2,16 +2,17 @@
 import { signal } from '../lib/preact.js';
 import { keep, kept } from './kept.js';
 import { say } from './ui.js';
+import { dictionary } from './own.js';
 
 const prefix = 'station.draft.'; // each has a key of its own, so that two tabs can write at once
 
 // drafts has them by the object: { text, files, hash }. text is the script, files has the embedded files that were changed, by their names,
 // and hash is that of the version that somebody began with. That of a new object has the path of its file instead.
-export const drafts = signal({});
+export const drafts = signal(dictionary());
 
 function show(id, draft) {
   const { [id]: _, ...others } = drafts.value;
-  drafts.value = draft ? { ...others, [id]: draft } : others;
+  drafts.value = dictionary(others, draft && { [id]: draft });
 }
 
 const take = name => name?.startsWith(prefix) && show(name.slice(prefix.length), kept(name));

@@ -3,6 +3,7 @@ import { html, useRef, useState } from '../lib/preact.js';
 import { pageOf, setParams } from './route.js';
 import { byID } from './store.js';
 import { Name, brief, clock, withoutPlace } from './words.js';
+import { own } from './own.js';
 
 const tones = { WARNING: 'warn', ERROR: 'err', CRITICAL: 'err' };
 const shownElsewhere = new Set(['object_id', 'entry_id', 'timestamp', 'level', 'message', 'traceback']);
@@ -42,7 +43,7 @@ export function Entry({ e, object, small, all = [e], within }) {
 
 // Field shows what a field has, or from where to where it goes.
 function Field({ name, all }) {
-  const values = all.map(e => e[name]);
+  const values = all.map(e => own(e, name));
   const differ = values.some(v => brief(v) !== brief(values[0]));
   const ends = values.every(v => typeof v === 'number') ? [Math.min(...values), Math.max(...values)] : [values.at(-1), values[0]];
   return html`<i> ${name}=<span>${differ ? ends.map(brief).join(' … ') : brief(values[0])}</span></i>`;

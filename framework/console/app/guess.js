@@ -1,4 +1,5 @@
 // What a request of an object can look like: its methods, its paths, and the fields that a handler reads.
+import { dictionary } from './own.js';
 
 const verbs = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'];
 const handler = /^function (GET|POST|PUT|PATCH|DELETE)\s*\(/gm;
@@ -50,7 +51,7 @@ export function fieldsOf(source = '', method, address) {
 }
 
 function readOf(body, name, depth) {
-  const fields = {};
+  const fields = dictionary();
   for (const [, field] of body.matchAll(
     new RegExp(`(?<![\\w.])${name.replaceAll('.', '\\.')}\\.([a-z_]\\w*)(?!\\w*\\s*[({"])`, 'g'),
   )) {

@@ -5,6 +5,7 @@ import { pageOf } from './route.js';
 import { byID, errorsOf, objects } from './store.js';
 import { Name, number } from './words.js';
 import { Menu, say } from './ui.js';
+import { own } from './own.js';
 
 const most = 50; // objects that are shown of one station
 
@@ -46,7 +47,7 @@ function Home({ s, all, list, moving, move }) {
   return html`<div>
     <h3>${s.station_id}</h3>
     <ul>
-      ${list.slice(0, most).map(o => html`<${Resident} key=${o.object_id} o=${o} others=${others} to=${moving[o.object_id]} move=${move} />`)}
+      ${list.slice(0, most).map(o => html`<${Resident} key=${o.object_id} o=${o} others=${others} to=${own(moving, o.object_id)} move=${move} />`)}
     </ul>
     ${list.length > most && html`<p class="quiet">and ${number(list.length - most)} more</p>`}
   </div>`;

@@ -8,6 +8,7 @@ import { Handle } from './resize.js';
 import { Side, ObjectList } from './side.js';
 import { Find, openFind } from './find.js';
 import { Overview } from './overview.js';
+import { own } from './own.js';
 
 const ObjectPage = later(() => import('./object.js'), 'ObjectPage');
 const Logs = later(() => import('./log.js'), 'Logs');
@@ -60,7 +61,7 @@ function App() {
   }, [where]);
   useEffect(() => {
     const [page, id] = path.value;
-    document.title = `${page === 'o' ? id : titles[page] || 'Console'} · ${name}`;
+    document.title = `${page === 'o' ? id : own(titles, page) || 'Console'} · ${name}`;
   }, [where, name]);
   return html`<a class="skip" href="#main">Skip to the page</a>
     <aside><${Side} /><${Handle} panel="side" label="Width of the list of objects" most=${480} /></aside>

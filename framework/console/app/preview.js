@@ -1,14 +1,13 @@
 // A file, as far as it can be shown without running anything in it.
-import { html, useEffect, useState } from '../lib/preact.js';
+import { html } from '../lib/preact.js';
 import { Refusal, ask } from './api.js';
 import { useListing } from './listing.js';
+import { Raster, isRaster } from './raster.js';
 import { Failure, Waiting, say, sure, useIsHere, useLoad } from './ui.js';
 import { address, find } from './upload.js';
 import { Time, bytes } from './words.js';
 
 const mostText = 64 << 10; // bytes that are shown
-
-const isImage = type => /^image\/(png|jpeg|gif|webp)$/.test(type);
 
 async function get(id, file, headers) {
   const answer = await fetch(address(id, file.name), { headers });
@@ -41,15 +40,8 @@ function Text({ id, file }) {
 // Image shows the bytes that the station has now: by its address, the browser would show those that it has seen.
 function Image({ id, file }) {
   const [image, error] = useLoad(() => get(id, file).then(answer => answer.blob()), []);
-  const [url, setURL] = useState(null);
-  useEffect(() => {
-    if (!image) return;
-    const url = URL.createObjectURL(image);
-    setURL(url);
-    return () => URL.revokeObjectURL(url);
-  }, [image]);
   if (error) return html`<${Failure} error=${error} />`;
-  return url ? html`<img src=${url} alt=${file.name} />` : html`<${Waiting} />`;
+  return image ? html`<${Raster} content=${image} type=${file.type} alt=${file.name} />` : html`<${Waiting} />`;
 }
 
 export function Preview({ id, name, onClose }) {
@@ -78,7 +70,7 @@ export function Preview({ id, name, onClose }) {
           <a class="button" href=${address(id, name)} download=${name.split('/').at(-1)}>Download</a>
           <button class="danger" onClick=${remove}>Delete</button>
         </div>
-        ${isImage(file.type) ? html`<${Image} key=${file.hash} id=${id} file=${file} />` : html`<${Text} key=${file.hash} id=${id} file=${file} />`}`
+        ${isRaster(file.type) ? html`<${Image} key=${file.hash} id=${id} file=${file} />` : html`<${Text} key=${file.hash} id=${id} file=${file} />`}`
     }
   </div>`;
 }

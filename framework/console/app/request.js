@@ -3,6 +3,7 @@ import { html, useRef, useState } from '../lib/preact.js';
 import { Editor } from './editor.js';
 import { fieldsOf, firstOf, methodsOf, pathsOf } from './guess.js';
 import { requestsOf } from './requests.js';
+import { dictionary } from './own.js';
 
 const withBody = ['POST', 'PUT', 'PATCH'];
 const types = {
@@ -35,7 +36,7 @@ export function ofCall({ method, path, query, caller, body = '', body_type, form
 
 // asSent gives a request as the API takes it (HTTP.md, "Trying a call").
 export function asSent({ method, path, type, body, headers, visitor }) {
-  const sent = { method, path, visitor, headers: {} };
+  const sent = { method, path, visitor, headers: dictionary() };
   if (withBody.includes(method)) {
     sent.body = type === 'form' ? formOf(body) : body;
     sent.headers['Content-Type'] = types[type][1];

@@ -1,5 +1,6 @@
 // Requests that the user has made of an object. The browser keeps the last ones of each, without credentials.
 import { keep, kept } from './kept.js';
+import { own } from './own.js';
 
 const most = 8; // of one object
 const mostObjects = 50;
@@ -9,7 +10,7 @@ const made = new Map(); // by object, newest first; those since the page was loa
 const stored = () => kept('station.requests', {});
 
 export function requestsOf(id) {
-  if (!made.has(id)) made.set(id, stored()[id] || []);
+  if (!made.has(id)) made.set(id, own(stored(), id) || []);
   return made.get(id);
 }
 

@@ -7,6 +7,7 @@ import { Icon, Waiting, Failure } from './ui.js';
 import { openFind } from './find.js';
 import { drafts } from './drafts.js';
 import { keep, kept } from './kept.js';
+import { own } from './own.js';
 
 // ---- light or dark ----
 const themes = ['system', 'light', 'dark'];
@@ -45,7 +46,7 @@ function fold(folder, closed) {
   keep('station.folded', folded.value);
 }
 
-const isFolded = folder => folder !== '' && (folded.value[folder] ?? objects.value.length > manyObjects);
+const isFolded = folder => folder !== '' && (own(folded.value, folder) ?? objects.value.length > manyObjects);
 
 // The folder of the object that one goes to opens.
 let shown;

@@ -2,6 +2,7 @@
 import { html, useState } from '../lib/preact.js';
 import { flash } from './listing.js';
 import { brief } from './words.js';
+import { own } from './own.js';
 
 export const mostColumns = 8;
 const mostText = 200; // characters of a cell
@@ -26,7 +27,7 @@ export function tableOf(folder, keys, state) {
   const columns = [...uses.keys()].filter(field => uses.get(field) >= tables.length / 2).slice(0, mostColumns);
   const cells = key =>
     columns.length && isTable(state[key])
-      ? columns.map(field => [key, Object.hasOwn(state[key], field) ? state[key][field] : undefined])
+      ? columns.map(field => [key, own(state[key], field)])
       : [[key, state[key]]];
   return { columns, rows: keys.map(key => ({ name: key.slice(folder.length) || key, key, cells: cells(key) })) };
 }
