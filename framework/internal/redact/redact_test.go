@@ -102,7 +102,7 @@ func TestQuery(t *testing.T) {
 func TestPath(t *testing.T) {
 	for _, c := range []struct{ pattern, path, want string }{
 		{"GET /login/{name}/{token}", "/login/a/a", "/login/a/…"},
-		{"GET /{pin}/edit", "/a%2Fb/edit", "/…/edit"},
+		{"GET /{pin}/edit", "/a%3Fb/edit", "/…/edit"},
 		{"GET /files/{token...}", "/files/a/b/c", "/files/…"},
 		{"GET /token/{id}/{$}", "/token/7/", "/token/7/"},
 	} {
