@@ -8,10 +8,12 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
+	"encoding/json"
 	"fmt"
 	"io"
 	"mime/multipart"
 	"net/http"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -177,8 +179,17 @@ func checkAlbum(t *testing.T, s *station) {
 
 // checkMembers has a stranger try passwords until he has to wait. That keeps out nobody else.
 func checkMembers(t *testing.T, s *station) {
-	site := siteOf("members", s.door)
 	home := addMember(t, newClient(), s, "members", "ada")
+	script, err := os.ReadFile(filepath.Join(s.cmd.Dir, "scripts", "members.lua"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	source, err := json.Marshal(map[string]string{"code": string(script) + "\nobject.host = '" + exampleHost("members") + "'\n"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.exchange(http.MethodPut, "/objects/members?source=true", bytes.NewReader(source), http.StatusOK)
+	site := exampleSite("members", s.door)
 	tries := 1
 	for ; logIn(t, site, "ada", "wrong", "2001:db8:0:1::1", "").status == http.StatusUnauthorized; tries++ {
 		if tries > 20 { // while which a new quarter of an hour may begin

@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // putFolder answers PUT ?files=true&prefix=FOLDER/: the body is a tar file, whose files pass to storage as
@@ -71,7 +72,7 @@ func (t *folderTar) next() (name string, r io.Reader, err error) {
 			return "", nil, io.EOF
 		case err != nil:
 			return "", nil, badTar(err)
-		case h.Typeflag != tar.TypeDir && host.IsHiddenFile(h.Name):
+		case h.Typeflag != tar.TypeDir && storage.IsHiddenFile(h.Name):
 			t.skipped++
 			t.firstSkipped = cmp.Or(t.firstSkipped, clip(strings.TrimPrefix(h.Name, "./")))
 		case h.Typeflag == tar.TypeReg:

@@ -101,7 +101,7 @@ func outdated(folder string, there []storage.File, files []storage.FileChange) (
 	}
 	for i := range there {
 		f := &there[i]
-		isHidden := host.IsHiddenFile(strings.TrimPrefix(f.Name, folder))
+		isHidden := storage.IsHiddenFile(strings.TrimPrefix(f.Name, folder))
 		if !put[f.Name] && (isHidden || f.Time.Before(replaced.Add(-oneUpload))) {
 			names = append(names, f.Name)
 		}

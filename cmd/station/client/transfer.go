@@ -15,7 +15,6 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/cmd/station/cli"
-	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -99,7 +98,7 @@ func (v *visibleFS) ReadDir(dir string) ([]fs.DirEntry, error) {
 	entries, err := fs.ReadDir(v.FS, dir)
 	var visible []fs.DirEntry
 	for _, entry := range entries {
-		if host.IsHiddenFile(entry.Name()) {
+		if storage.IsHiddenFile(entry.Name()) {
 			v.skipped = append(v.skipped, filepath.Join(dir, entry.Name()))
 		} else {
 			visible = append(visible, entry)

@@ -1,6 +1,6 @@
 // What came of a call: the answer, and what it would change, send and log if it was only tried.
 import { html, useMemo, useState } from '../lib/preact.js';
-import { Raster, isRaster } from './raster.js';
+import { Raster, isRaster } from './ui.js';
 import { pageOf } from './route.js';
 import { ahead, bytes, count, idOf, placed } from './words.js';
 import { Difference, Differences } from './change.js';

@@ -3,7 +3,7 @@ import { html } from '../lib/preact.js';
 import { differences } from './compare.js';
 import { coloured, inLine } from './text.js';
 import { bytes, count } from './words.js';
-import { own } from './own.js';
+import { own } from './ui.js';
 
 const isTable = v => typeof v === 'object' && v !== null && !Array.isArray(v);
 const written = v => JSON.stringify(v);

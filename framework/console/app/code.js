@@ -1,7 +1,7 @@
 // The script of an object: write, check, save, test. What the log says of a line stands below it.
 import { html, useEffect, useRef, useState } from '../lib/preact.js';
 import { params, setParams } from './route.js';
-import { Failure, Waiting, say, useIsHere } from './ui.js';
+import { Failure, Waiting, own, say, useIsHere } from './ui.js';
 import { withoutPlace } from './words.js';
 import { embeddedIn, undo, useSource } from './source.js';
 import { lineIn, useLineErrors } from './lineerrors.js';
@@ -11,7 +11,6 @@ import { Changes } from './diff.js';
 import { Editor } from './editor.js';
 import { Bar, Conflict, Message } from './codebar.js';
 import { tryNow } from './try.js';
-import { own } from './own.js';
 
 export function Code(props) {
   const source = useSource(props);

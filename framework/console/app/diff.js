@@ -2,7 +2,7 @@
 import { html, useMemo, useState } from '../lib/preact.js';
 import { differences, linesOf } from './compare.js';
 import { count } from './words.js';
-import { own } from './own.js';
+import { own } from './ui.js';
 
 const around = 3; // equal lines that are shown beside a change
 const leastHidden = 6; // equal lines: fewer are shown

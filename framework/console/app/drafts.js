@@ -1,8 +1,7 @@
 // Edits that are not saved yet. They stay in this browser, so that no click and no reload loses them, and all of its tabs show them.
 import { signal } from '../lib/preact.js';
 import { keep, kept } from './kept.js';
-import { say } from './ui.js';
-import { dictionary } from './own.js';
+import { dictionary, say } from './ui.js';
 
 const prefix = 'station.draft.'; // each has a key of its own, so that two tabs can write at once
 

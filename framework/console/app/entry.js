@@ -3,7 +3,7 @@ import { html, useRef, useState } from '../lib/preact.js';
 import { pageOf, setParams } from './route.js';
 import { byID } from './store.js';
 import { Name, brief, clock, withoutPlace } from './words.js';
-import { own } from './own.js';
+import { own } from './ui.js';
 
 const tones = { WARNING: 'warn', ERROR: 'err', CRITICAL: 'err' };
 const shownElsewhere = new Set(['object_id', 'entry_id', 'timestamp', 'level', 'message', 'traceback']);

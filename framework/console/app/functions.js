@@ -77,7 +77,7 @@ export default [
 ["schedule.after","(seconds, run, payload?, options?)","Has a global function called with the payload after some seconds, and gives the job's name."],
 ["schedule.at","(time, run, payload?, options?)","Has a global function called with the payload at a time, and gives the job's name."],
 ["schedule.cancel","(name)","Takes a job back, and tells whether there was one."],
-["http.fetch","(options)","Sends a request and waits for the answer, or gives nil and why there is none."],
+["http.fetch","(options)","Sends a request and returns the response, or nil and an error message. Any method but GET and HEAD takes the object's"],
 ["http.send","(options)","Sends a request once the call is saved, again and again until it gets through, and gives the job's name."],
 ["test.advance","(seconds)","Sets the clock of a test forward, and runs the jobs that are due until then."],
 ["test.answer","(run)","Has a function get what the test sends, such as a mail as mail.send takes it."],

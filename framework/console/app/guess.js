@@ -1,5 +1,5 @@
 // What a request of an object can look like: its methods, its paths, and the fields that a handler reads.
-import { dictionary } from './own.js';
+import { dictionary } from './ui.js';
 
 const verbs = ['GET', 'POST', 'PUT', 'PATCH', 'DELETE'];
 const handler = /^function (GET|POST|PUT|PATCH|DELETE)\s*\(/gm;

@@ -4,8 +4,7 @@ import { send } from './api.js';
 import { pageOf } from './route.js';
 import { byID, errorsOf, objects } from './store.js';
 import { Name, number } from './words.js';
-import { Menu, say } from './ui.js';
-import { own } from './own.js';
+import { Menu, own, say } from './ui.js';
 
 const most = 50; // objects that are shown of one station
 

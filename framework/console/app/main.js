@@ -3,12 +3,11 @@ import { html, render, useEffect, useRef } from '../lib/preact.js';
 import { connection } from './live.js';
 import { path, pageOf } from './route.js';
 import { begin, program, station } from './store.js';
-import { Notes, Question, later } from './ui.js';
+import { Notes, Question, later, own } from './ui.js';
 import { Handle } from './resize.js';
 import { Side, ObjectList } from './side.js';
 import { Find, openFind } from './find.js';
 import { Overview } from './overview.js';
-import { own } from './own.js';
 
 const ObjectPage = later(() => import('./object.js'), 'ObjectPage');
 const Logs = later(() => import('./log.js'), 'Logs');

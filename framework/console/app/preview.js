@@ -2,8 +2,7 @@
 import { html } from '../lib/preact.js';
 import { Refusal, ask } from './api.js';
 import { useListing } from './listing.js';
-import { Raster, isRaster } from './raster.js';
-import { Failure, Waiting, say, sure, useIsHere, useLoad } from './ui.js';
+import { Failure, Raster, Waiting, isRaster, say, sure, useIsHere, useLoad } from './ui.js';
 import { address, find } from './upload.js';
 import { Time, bytes } from './words.js';
 

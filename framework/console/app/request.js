@@ -3,7 +3,7 @@ import { html, useRef, useState } from '../lib/preact.js';
 import { Editor } from './editor.js';
 import { fieldsOf, firstOf, methodsOf, pathsOf } from './guess.js';
 import { requestsOf } from './requests.js';
-import { dictionary } from './own.js';
+import { dictionary } from './ui.js';
 
 const withBody = ['POST', 'PUT', 'PATCH'];
 const types = {

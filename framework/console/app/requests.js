@@ -1,6 +1,6 @@
 // Requests that the user has made of an object. The browser keeps the last ones of each, without credentials.
 import { keep, kept } from './kept.js';
-import { own } from './own.js';
+import { own } from './ui.js';
 
 const most = 8; // of one object
 const mostObjects = 50;

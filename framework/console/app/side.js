@@ -3,11 +3,10 @@ import { html, signal, computed, effect } from '../lib/preact.js';
 import { path, pageOf } from './route.js';
 import { objects, cut, failing, isFailing, errorsOf, station, failure, byID } from './store.js';
 import { number, Key } from './words.js';
-import { Icon, Waiting, Failure } from './ui.js';
+import { Failure, Icon, Waiting, own } from './ui.js';
 import { openFind } from './find.js';
 import { drafts } from './drafts.js';
 import { keep, kept } from './kept.js';
-import { own } from './own.js';
 
 // ---- light or dark ----
 const themes = ['system', 'light', 'dark'];

@@ -2,7 +2,7 @@
 import { html, useState } from '../lib/preact.js';
 import { flash } from './listing.js';
 import { brief } from './words.js';
-import { own } from './own.js';
+import { own } from './ui.js';
 
 export const mostColumns = 8;
 const mostText = 200; // characters of a cell

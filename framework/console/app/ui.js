@@ -149,3 +149,22 @@ export function useLoad(load, deps) {
   useReturn(state.error, again);
   return [state.value, state.error, again];
 }
+
+// own and dictionary make a plain object safe as a map: a user may choose a key that objects inherit, such as "constructor".
+export const own = (map, key) => (Object.hasOwn(map, key) ? map[key] : undefined);
+export const dictionary = (...maps) => Object.assign(Object.create(null), ...maps);
+
+// A blob URL has the console's origin, so its type must be one that cannot contain scripts.
+export const isRaster = type => /^image\/(png|jpeg|gif|webp|avif|bmp)$/.test(type);
+
+// Raster shows a Blob or bytes as an image, if isRaster(type).
+export function Raster({ content, type, alt }) {
+  const [url, setURL] = useState(null);
+  useEffect(() => {
+    if (!isRaster(type)) return setURL(null);
+    const url = URL.createObjectURL(new Blob([content], { type }));
+    setURL(url);
+    return () => URL.revokeObjectURL(url);
+  }, [content, type]);
+  return url && html`<img src=${url} alt=${alt} />`;
+}
