@@ -2,6 +2,7 @@ package api
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"encoding/json"
 	"errors"
@@ -12,12 +13,12 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -28,6 +29,8 @@ func (x *exchange) takeBody(c *host.Call) error {
 	if x.r.Body == nil || x.r.Body == http.NoBody || x.r.ContentLength == 0 {
 		return nil
 	}
+	// The transport has already received a small body, unless the client waits for "100 Continue".
+	streamed := x.r.ContentLength < 0 || x.r.ContentLength > smallBody || x.r.Header["Expect"] != nil
 	if err := x.unpackBody(); err != nil {
 		return err
 	}
@@ -36,7 +39,13 @@ func (x *exchange) takeBody(c *host.Call) error {
 	if err != nil {
 		media, boundary = essence(sent), boundaryOf(sent) // who calls an object often cannot change what is sent
 	}
-	if media == "multipart/form-data" {
+	isMultipart := media == "multipart/form-data"
+	if streamed || isMultipart {
+		if err := x.acquire(uploadSlots, 1); err != nil {
+			return err
+		}
+	}
+	if isMultipart {
 		return x.takeForm(c, boundary)
 	}
 	body, err := x.readBody()
@@ -67,7 +76,8 @@ func (x *exchange) takeBody(c *host.Call) error {
 func (x *exchange) unpackBody() error {
 	switch strings.ToLower(x.r.Header.Get("Content-Encoding")) {
 	case "gzip", "x-gzip":
-		x.r.Body, x.r.ContentLength, x.packed = &gzipBody{ReadCloser: x.r.Body}, -1, true
+		compressed := http.MaxBytesReader(nil, x.r.Body, 2*x.maxBody()) // endless empty blocks would never reach the other limit
+		x.r.Body, x.r.ContentLength, x.packed = &gzipBody{ReadCloser: compressed}, -1, true
 		return nil
 	}
 	return x.plainBody()
@@ -203,20 +213,15 @@ func bodyError(err error) error {
 	return &errs.Error{Kind: errs.Invalid, Code: "bad_body", Op: "api.body", Err: err, Message: message}
 }
 
-const (
-	smallBody = 64 << 10  // bytes of a body that arrive in memory; larger ones wait on disk
-	maxMemory = 256 << 20 // bytes of all large bodies in memory, of calls that run or wait
-	maxText   = 32 << 20  // bytes of the fields of all large multipart forms, which arrive in memory
-	maxDisk   = 1 << 30   // bytes of all large bodies that arrive
-)
+const smallBody = 64 << 10 // bytes of a body that arrive in memory; larger ones wait on disk
 
 // readBody reads the whole body. Errors: errs.TooLarge, errs.BodyTimeout, errs.Busy,
 // errs.Invalid.
 func (x *exchange) readBody() ([]byte, error) {
-	if x.r.ContentLength > x.MaxBody {
+	if x.r.ContentLength > x.maxBody() {
 		return nil, x.tooLarge()
 	}
-	in := io.LimitReader(x.body(), x.MaxBody+1)
+	in := io.LimitReader(x.body(), x.maxBody()+1)
 	size := int64(smallBody)
 	if n := x.r.ContentLength; 0 <= n && n < size {
 		size = n + 1 // one more byte tells that it has ended
@@ -238,13 +243,13 @@ func (x *exchange) largeBody(b []byte, in io.Reader) ([]byte, error) {
 	}
 	defer f.Close() //nolint:errcheck // nobody needs it any more
 	var size int64
-	defer func() { x.disk.Add(-size) }()
+	defer x.releaseOnly(bodyDisk)
 	for n, end := len(b), false; ; {
 		size += int64(n)
-		if x.disk.Add(int64(n)) > maxDisk {
-			return nil, busyBodies()
+		if err := x.acquire(bodyDisk, int64(n)); err != nil {
+			return nil, err
 		}
-		if size > x.MaxBody {
+		if size > x.maxBody() {
 			return nil, x.tooLarge()
 		}
 		if _, err := f.Write(b[:n]); err != nil {
@@ -257,7 +262,7 @@ func (x *exchange) largeBody(b []byte, in io.Reader) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if err := x.hold(size); err != nil {
+	if err := x.acquire(bodyMemory, size); err != nil {
 		return nil, err
 	}
 	whole := make([]byte, size)
@@ -280,32 +285,19 @@ func scratchFile() (*os.File, error) {
 	return f, nil
 }
 
-// hold takes n more bytes of what all large bodies share.
-func (x *exchange) hold(n int64) error { return take(&x.memory, n, maxMemory, &x.held) }
-
-// holdText takes n more bytes of what the fields of all large forms share.
-func (x *exchange) holdText(n int64) error { return take(&x.text, n, maxText, &x.heldText) }
-
-func take(all *atomic.Int64, n, most int64, held *int64) error {
-	if all.Add(n) > most {
-		all.Add(-n)
-		return busyBodies()
+// maxBody returns the size limit for the request body after decompression.
+func (x *exchange) maxBody() int64 {
+	if x.Caller.Has(id.RoleOperator) {
+		return x.MaxBody
 	}
-	*held += n
-	return nil
-}
-
-func busyBodies() error {
-	return &errs.Error{Kind: errs.Busy, Message: "Too many large bodies are being received; try again later.", RetryAfter: time.Second}
-}
-
-// release gives back what was taken.
-func (x *exchange) release() {
-	x.memory.Add(-x.held)
-	x.text.Add(-x.heldText)
-	x.held, x.heldText = 0, 0
+	return cmp.Or(x.MaxVisitorBody, x.MaxBody)
 }
 
 func (x *exchange) tooLarge() error {
-	return errs.New(errs.TooLarge, "", "The body is larger than %d bytes.", x.MaxBody)
+	when := ""
+	if x.packed {
+		when = " after decompression"
+	}
+	return errs.New(errs.TooLarge, "", "The body is larger than %d bytes%s. Send less, or ask the operator to raise max_body.",
+		x.maxBody(), when)
 }

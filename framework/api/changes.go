@@ -167,7 +167,7 @@ func (x *exchange) sendChanges(c *host.Changes, row fields) error {
 	for i := range c.Entries {
 		size += int64(len(c.Entries[i].Message) + len(c.Entries[i].Fields))
 	}
-	if err := x.hold(size); err != nil {
+	if err := x.acquire(bodyMemory, size); err != nil {
 		return err
 	}
 	defer x.release()

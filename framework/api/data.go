@@ -196,6 +196,9 @@ func (x *exchange) putFile(ctx context.Context, object id.Object, p args) (field
 	if f.IfAbsent, err = x.ifAbsent(); err != nil {
 		return nil, err
 	}
+	if err := x.acquire(uploadSlots, 1); err != nil {
+		return nil, err
+	}
 	stored, isNew, err := x.host.PutFile(ctx, f, x.body())
 	if err != nil {
 		return nil, err

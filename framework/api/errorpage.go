@@ -51,7 +51,7 @@ func (x *exchange) sendErrorPage(status int, e *errs.Error) {
 	if p.Operator = !x.isVisitors(); p.Operator && p.Message != e.Text() {
 		p.Cause, p.Traceback = e.Text(), e.Traceback
 	}
-	if own := x.ownErrorPage(&p); len(own) > 0 {
+	if own := x.ownErrorPage(&p); len(own) > 0 && x.reserveResponse(own) == nil {
 		x.sendPage(status, own, x.policy(nil, false))
 		return
 	}

@@ -29,6 +29,9 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (fie
 	if f.IfAbsent, err = x.ifAbsent(); err != nil {
 		return nil, err
 	}
+	if err := x.acquire(uploadSlots, 1); err != nil {
+		return nil, err
+	}
 	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, maxFiles+x.MaxBody)
 	t := folderTar{body: x.body()}
 	t.Reader = tar.NewReader(io.MultiReader(t.body, cut{}))

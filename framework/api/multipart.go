@@ -6,6 +6,7 @@ import (
 	"io"
 	"mime"
 	"mime/multipart"
+	"net/http"
 	"regexp"
 	"strings"
 
@@ -21,7 +22,7 @@ func (x *exchange) takeForm(c *host.Call, boundary string) error {
 	if boundary == "" {
 		return errs.New(errs.Invalid, "bad_form", "The Content-Type of the multipart form names no boundary.")
 	}
-	if x.r.ContentLength > maxFiles+x.MaxBody {
+	if x.r.ContentLength > maxFiles+x.maxBody() {
 		return x.tooLarge()
 	}
 	body := &formBody{body: x.body(), free: smallBody}
@@ -80,6 +81,9 @@ func takeField(c *host.Call, body *formBody, part *multipart.Part, name string) 
 
 // takeFile hands one file to the kernel.
 func (x *exchange) takeFile(c *host.Call, body *formBody, part *multipart.Part, field, name string) error {
+	if c.Method == http.MethodGet || c.Method == http.MethodHead {
+		return errs.New(errs.Invalid, "bad_form", "A %s request cannot upload files; send the form with POST.", c.Method)
+	}
 	name = utf8Text(name)
 	u := host.Uploaded{Field: utf8Text(field), Name: name[strings.LastIndexAny(name, `/\`)+1:], Type: part.Header.Get("Content-Type")}
 	if len(u.Name) > maxName {
@@ -157,11 +161,11 @@ func (b *formBody) Read(p []byte) (int, error) {
 // bound takes memory for what is no file's, as far as there is any.
 func (b *formBody) bound() error {
 	other := b.read - b.files
-	if other > b.x.MaxBody || b.x.packed && b.read > b.x.MaxBody {
+	if other > b.x.maxBody() || b.x.packed && b.read > b.x.maxBody() {
 		return b.x.tooLarge()
 	}
 	for other > b.free {
-		if err := b.x.holdText(b.free); err != nil {
+		if err := b.x.acquire(formMemory, b.free); err != nil {
 			return err
 		}
 		b.free *= 2

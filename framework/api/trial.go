@@ -142,7 +142,7 @@ func (x *exchange) described(ctx context.Context, object id.Object, w *wantedCal
 // inside gives the exchange of a request that is tried: as if it had come to the object's site.
 func (x *exchange) inside(object id.Object, r *http.Request, caller id.Caller) *exchange {
 	inner := &exchange{
-		listener: x.listener, w: &recorder{header: http.Header{}}, r: r, id: x.id,
+		listener: x.listener, w: &recorder{header: http.Header{}}, r: r, id: x.id, simulated: true,
 		origin: origin{Sender: self, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
 	}
 	if !caller.Has(id.RoleOperator) {

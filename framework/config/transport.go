@@ -19,7 +19,20 @@ func (b *pluginBlock) serving() {
 		n, _ := strconv.ParseInt(b.text(name), 10, 64) // it was checked
 		return n
 	}
-	b.Serving = listen.Serving{ObjectsOnly: b.text("serves") == "objects", MaxBody: number("max_body")}
+	b.Serving = listen.Serving{
+		ObjectsOnly:        b.text("serves") == "objects",
+		MaxBody:            number("max_body"),
+		UploadsPerClient:   int(number("max_uploads_per_client")),
+		DownloadsPerClient: int(number("max_downloads_per_client")),
+	}
+	maxBody := b.given["max_body"]
+	if maxBody.From == Default {
+		b.Serving.MaxVisitorBody = defaultVisitorBody // the operator's transport has visitors too: proxies and other sites
+		if b.Serving.ObjectsOnly {
+			maxBody.Value = strconv.Itoa(defaultVisitorBody)
+			b.given["max_body"], b.Serving.MaxBody = maxBody, defaultVisitorBody
+		}
+	}
 	if b.Serving.ObjectsOnly {
 		b.Serving.Rate, b.Serving.Hosts = int(number("rate")), b.hosts()
 		b.Serving.Proxies = b.proxies()

@@ -22,10 +22,6 @@ func (h *Host) PutFolder(ctx context.Context, f host.FolderChange, next func() (
 	if err != nil {
 		return 0, 0, err
 	}
-	if err := take(h.streams.uploads, "receives %d files"); err != nil {
-		return 0, 0, err
-	}
-	defer give(h.streams.uploads)
 	files, err := h.receiveFolder(ctx, f, next)
 	if err == nil && len(files) == 0 {
 		err = errs.New(errs.Invalid, "bad_archive", "No file came for the folder %q; nothing was changed.", f.Folder)
@@ -59,7 +55,7 @@ func (h *Host) receiveFolder(ctx context.Context, f host.FolderChange, next func
 		if names[name] = true; len(names) > limits.FileCount {
 			return files, errs.New(errs.TooLarge, "file_count_limit", "An object may have %d files.", limits.FileCount)
 		}
-		u, err := h.write(ctx, f.Object, r)
+		u, err := h.Receive(ctx, f.Object, r)
 		if err != nil {
 			return files, err
 		}

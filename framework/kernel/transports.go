@@ -65,7 +65,11 @@ func (r *transports) start(ctx context.Context, plugins *pluginhost.Host, t conf
 			if err != nil {
 				return err
 			}
-			return p.Configure(ctx, plugin.Config{Station: station, Boot: boot.Number, Options: t.Options})
+			c := plugin.Config{Station: station, Boot: boot.Number, Options: t.Options}
+			for _, proxy := range t.Serving.Proxies {
+				c.Proxies = append(c.Proxies, proxy.String())
+			}
+			return p.Configure(ctx, c)
 		},
 		Serve: func(ctx context.Context, p *pluginhost.Plugin) error { return p.Serve(ctx, api) },
 		Down:  func(error) {},

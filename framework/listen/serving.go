@@ -10,4 +10,8 @@ type Serving struct {
 	Proxies     []netip.Prefix // whose word counts for where a request comes from, beside this machine
 	Rate        int            // requests per second of one client address; 0 for no limit
 	MaxBody     int64          // bytes of a request's body, and of a multipart form all but its files
+
+	MaxVisitorBody     int64 // overrides MaxBody for visitors, unless it is 0
+	UploadsPerClient   int   // concurrent uploads of one visitor address; 0 for no limit
+	DownloadsPerClient int   // concurrent downloads of one visitor address; 0 for no limit
 }

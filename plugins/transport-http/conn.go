@@ -6,9 +6,11 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"os"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/dbbasic/station/sdk/socket"
@@ -22,6 +24,9 @@ type conn struct {
 	of    *limited
 	once  sync.Once
 	wake  chan struct{} // ends what rests
+
+	client       netip.Addr   // see limited.clientOf
+	readingSince atomic.Int64 // limited.clock when the current wait for request bytes began; 0 if there is none
 
 	markName, markValue string // the header that showed that a proxy made it, see keepMark
 
@@ -54,6 +59,9 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		if err := c.rest(); err != nil {
 			return 0, err
 		}
+	} else {
+		c.readingSince.Store(c.of.clock())
+		defer c.readingSince.Store(0)
 	}
 	c.mu.Lock()
 	err = c.reads.begin()
@@ -254,6 +262,10 @@ func (c *conn) Close() error {
 func (c *conn) release() {
 	c.of.mu.Lock()
 	delete(c.of.conns, c)
+	c.of.clients[c.client]--
+	if c.of.clients[c.client] == 0 {
+		delete(c.of.clients, c.client)
+	}
 	c.of.mu.Unlock()
 	c.of.counts.open.Add(-1)
 	<-c.of.slots

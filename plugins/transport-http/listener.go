@@ -1,16 +1,31 @@
 package transporthttp
 
 import (
+	"log/slog"
 	"net"
+	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/dbbasic/station/sdk/transport"
 )
 
-// limitConns returns a listener that has at most n connections open. While
-// there are n, Accept waits, and clients wait in the listener's own queue.
+// limitConns returns a listener that has at most n connections open. While there are n, a new
+// connection replaces one that is stalled, or else waits.
 func limitConns(ln net.Listener, n int) *limited {
-	return &limited{Listener: ln, slots: make(chan struct{}, n), closed: make(chan struct{}), conns: map[*conn]struct{}{}, counts: &counts{}}
+	return &limited{
+		Listener: ln,
+		slots:    make(chan struct{}, n),
+		closed:   make(chan struct{}),
+		counts:   &counts{},
+		started:  time.Now(),
+		warnings: rate.Sometimes{Interval: time.Minute},
+		conns:    map[*conn]struct{}{},
+		clients:  map[netip.Addr]int{},
+	}
 }
 
 type limited struct {
@@ -23,47 +38,116 @@ type limited struct {
 	ending atomic.Bool // end was called
 	looks  atomic.Bool // a look at those that rest is to come
 
-	mu    sync.Mutex
-	last  time.Time // when the last connection is taken; zero before end
-	conns map[*conn]struct{}
+	started   time.Time      // the origin of clock
+	perClient int            // connections of one client address; 0 for no limit
+	proxies   []netip.Prefix // exempt from perClient, as is this machine
+	log       *slog.Logger   // required with perClient
+	warnings  rate.Sometimes
+
+	mu      sync.Mutex
+	clients map[netip.Addr]int // open connections by conn.client
+	last    time.Time          // when the last connection is taken; zero before end
+	conns   map[*conn]struct{}
 }
 
-// Accept waits for a free slot, then for a connection. After end it takes those
-// that are in the queue already, and then gives net.ErrClosed.
+// Accept waits for a connection, then for a free slot. It closes the connections of clients that are at
+// their limit. After end it accepts those that are already queued, and then returns net.ErrClosed.
 func (l *limited) Accept() (net.Conn, error) {
-	select {
-	case l.slots <- struct{}{}:
-	default:
-		select {
-		case l.slots <- struct{}{}:
-		case <-l.closed:
+	for {
+		if l.ending.Load() && !l.hurry() {
 			return nil, net.ErrClosed
 		}
-	}
-	if l.ending.Load() && !l.hurry() {
-		<-l.slots
-		return nil, net.ErrClosed
-	}
-	c, err := l.Listener.Accept()
-	if err != nil {
-		<-l.slots
-		if l.ending.Load() {
-			err = net.ErrClosed // no fault after which net/http would try again
+		c, err := l.Listener.Accept()
+		if err != nil {
+			if l.ending.Load() {
+				err = net.ErrClosed // no fault after which net/http would try again
+			}
+			return nil, err
 		}
-		return nil, err
+		client := l.clientOf(c)
+		if l.atLimit(client) {
+			_ = c.Close() // nothing was written
+			l.warnings.Do(func() {
+				l.log.Warn("refusing connections from an address at max_connections_per_client; if it is a proxy, list it in proxies",
+					"address", client, "limit", l.perClient)
+			})
+			continue
+		}
+		if !l.acquireSlot() {
+			_ = c.Close() // nothing was written
+			return nil, net.ErrClosed
+		}
+		return l.track(c, client), nil
 	}
-	return l.track(c), nil
 }
 
+// clientOf returns the address that c counts against, or the zero address if c is exempt.
+func (l *limited) clientOf(c net.Conn) netip.Addr {
+	peer, ok := c.RemoteAddr().(*net.TCPAddr)
+	if !ok || l.perClient == 0 || transport.IsTrustedProxy(peer.AddrPort().Addr(), l.proxies) {
+		return netip.Addr{}
+	}
+	return transport.ClientKey(peer.AddrPort().Addr())
+}
+
+func (l *limited) atLimit(client netip.Addr) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return client.IsValid() && l.clients[client] >= l.perClient
+}
+
+// acquireSlot takes a slot, evicting a stalled connection if none is free. It returns false if the listener closes first.
+func (l *limited) acquireSlot() bool {
+	for {
+		select {
+		case l.slots <- struct{}{}:
+			return true
+		default:
+		}
+		if c := l.longestStalled(); c != nil {
+			_ = c.Close() // frees the slot even if it fails
+			continue
+		}
+		select {
+		case l.slots <- struct{}{}:
+			return true
+		case <-l.closed:
+			return false
+		case <-time.After(stallTime / 5):
+		}
+	}
+}
+
+// longestStalled returns the connection that has waited longest for bytes from its client,
+// or nil if none has waited for stallTime.
+func (l *limited) longestStalled() *conn {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var longest *conn
+	earliest := l.clock() - int64(stallTime)
+	for c := range l.conns {
+		since := c.readingSince.Load()
+		if since != 0 && since <= earliest {
+			longest, earliest = c, since
+		}
+	}
+	return longest
+}
+
+// clock returns monotonic time in nanoseconds. It is never 0.
+func (l *limited) clock() int64 { return int64(time.Since(l.started)) + 1 }
+
 // track wraps a connection that has just been accepted.
-func (l *limited) track(accepted net.Conn) *conn {
+func (l *limited) track(accepted net.Conn, client netip.Addr) *conn {
 	c := newConn(accepted, l)
+	c.client = client
 	l.open.Add(1)
 	l.counts.open.Add(1)
 	l.counts.accepted.Add(1)
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.conns[c] = struct{}{}
+	l.clients[client]++
 	return c
 }
 

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -30,12 +31,18 @@ const (
 	minRate     = 32 << 10               // bytes per second
 	lastTime    = 100 * time.Millisecond // for a last try of a write whose time is over
 	maxConns    = 4096                   // open connections, unless set otherwise; others wait in the listener's queue
+	clientConns = 512                    // open connections of one client address, unless set otherwise
+	stallTime   = 250 * time.Millisecond // a full listener may evict a connection whose client has been silent for this long
 )
 
 // schema declares the settings of the plugin.
 var schema = plugin.Schema{{
 	Name: "max_connections", Type: plugin.Integer, Default: strconv.Itoa(maxConns), Min: 1, Max: 1 << 20,
-	Doc: "How many connections may be open at once. Others wait in the system's queue.",
+	Doc: "How many connections may be open at once. " +
+		"A further one replaces the connection whose client has been silent longest, or waits.",
+}, {
+	Name: "max_connections_per_client", Type: plugin.Integer, Default: strconv.Itoa(clientConns), Min: 1, Max: 1 << 20,
+	Doc: "How many connections one client address may have open at once. This machine and the addresses in proxies are exempt.",
 }, {
 	Name: "call_log", Type: plugin.Bool, Default: "false",
 	Doc: "Whether the station's log gets an entry for each request: method, path without its query, status, bytes, duration, request id and object.",
@@ -52,8 +59,10 @@ type Transport struct {
 
 // settings are what Configure was told.
 type settings struct {
-	maxConns int
-	callLog  bool
+	maxConns    int
+	clientConns int
+	proxies     []netip.Prefix
+	callLog     bool
 }
 
 var _ transport.Transport = (*Transport)(nil)
@@ -74,7 +83,19 @@ func (t *Transport) Configure(_ context.Context, c plugin.Config) error {
 	if err != nil {
 		return err
 	}
-	t.use.Store(&settings{maxConns: int(v.Integer("max_connections")), callLog: v.Bool("call_log")})
+	use := &settings{
+		maxConns:    int(v.Integer("max_connections")),
+		clientConns: int(v.Integer("max_connections_per_client")),
+		callLog:     v.Bool("call_log"),
+	}
+	for _, text := range c.Proxies {
+		proxy, err := netip.ParsePrefix(text)
+		if err != nil {
+			return errs.Wrap(errs.Invalid, "http.Configure", err, "The proxy address %q is not in CIDR notation.", text)
+		}
+		use.proxies = append(use.proxies, proxy)
+	}
+	t.use.Store(use)
 	return nil
 }
 
@@ -104,6 +125,7 @@ func (t *Transport) Serve(ctx context.Context, ln net.Listener, station http.Han
 	}
 	conns := limitConns(ln, use.maxConns)
 	conns.counts = &t.counts
+	conns.perClient, conns.proxies, conns.log = use.clientConns, use.proxies, t.log
 	srv := newServer(t.log, &handler{log: t.log, station: station, stopping: ctx, counts: &t.counts, callLog: use.callLog})
 	failed := make(chan error, 1)
 	go func() { failed <- srv.Serve(conns) }()

@@ -32,6 +32,7 @@ type Config struct {
 	DataDir string            // an absolute path; only a storage plugin gets one
 	Boot    uint64            // the boot of the station's storage; 0 for storage itself
 	Options map[string]string // the plugin's own settings by name, as text that its Schema reads; one that is not given has its default
+	Proxies []string          // trusted proxies on other machines, in CIDR notation; only a transport plugin gets them
 }
 
 // Health is how a plugin feels. Asking touches no disk.

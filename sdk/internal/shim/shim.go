@@ -25,6 +25,13 @@ import (
 // limit is 4 MiB.
 const MaxMessage = 128 << 20
 
+// The calling side uses fixed flow control windows, in bytes. By default gRPC grows them up to
+// 16 MiB, and would then buffer that much for every download whose client has stopped reading.
+const (
+	streamWindow = 256 << 10
+	connWindow   = 16 << 20
+)
+
 // maxFrame is the largest frame of a link: the largest message and its number.
 const maxFrame = MaxMessage + headroom
 
@@ -44,6 +51,8 @@ func DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
 		grpc.WithChainUnaryInterceptor(callUnary),
+		grpc.WithStaticStreamWindowSize(streamWindow),
+		grpc.WithStaticConnWindowSize(connWindow),
 	}
 }
 

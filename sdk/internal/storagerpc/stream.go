@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// chunkSize is how many bytes of a stream one message carries.
-const chunkSize = 256 << 10
+// chunkSize is how many bytes of a stream one message carries. A stalled stream keeps several chunks in memory.
+const chunkSize = 64 << 10
 
 // errSend is a message that was not sent: the stream has ended, and receiving says why.
 var errSend = errors.New("the stream has ended")
