@@ -151,6 +151,8 @@ func TestLimitsOfThePage(t *testing.T) {
 		"files of a form together":                        fmt.Sprintf("%d GiB", maxFiles>>30),
 		"files of a form":                                 itoa(maxParts),
 		"name of an uploaded file":                        fmt.Sprintf("%d KiB", maxName>>10),
+		"uploads at once":                                 fmt.Sprintf("%d,%03d", maxUploads/1000, maxUploads%1000),
+		"downloads at once":                               fmt.Sprintf("%d,%03d", maxDownloads/1000, maxDownloads%1000),
 		"streams of changes at once":                      itoa(maxStreams),
 		"fields of a query or form":                       fmt.Sprintf("%d,%03d", maxFields/1000, maxFields%1000),
 		"requests of one visitor's address":               fmt.Sprintf("50 per second (`rate`), and %d seconds' worth at once | they wait for up to %g s, then 429", burst, maxWait.Seconds()),

@@ -109,8 +109,8 @@ func TestUploadsRefused(t *testing.T) {
 	}
 	s.wantCalls("a", 0)
 	a := s.Handler.(*listener).shared
-	if memory, text := a.memory.Load(), a.text.Load(); memory != 0 || text != 0 {
-		t.Errorf("%d and %d bytes are still held", memory, text)
+	if a.operators.used != (usage{}) {
+		t.Errorf("resources are still held: %v", a.operators.used)
 	}
 }
 
@@ -120,7 +120,7 @@ func TestLargestForm(t *testing.T) {
 	most := strings.Repeat(formPart(`name="b"; filename="b"`, "", "x"), maxParts) + formPart(`name="b"`, "", strings.Repeat("x", maxBody-64<<10)) + formEnd
 	s := open(t, "a.lua", "function POST(_, call) return #call.uploads end")
 	s.do("POST", "/objects/a", most, multiPart).want(t, 200, "100")
-	s.Handler.(*listener).text.Store(maxText - 100_000)
+	must(t, s.Handler.(*listener).operators.acquire(share{}, formMemory, maxText-100_000, 0))
 	s.do("POST", "/objects/a", most, multiPart).wantError(t, 429, "busy")
 }
 

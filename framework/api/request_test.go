@@ -185,7 +185,7 @@ func TestMaxBody(t *testing.T) {
 func TestBodyBudget(t *testing.T) {
 	s := open(t, "a.lua", "function POST() return 'taken' end")
 	a := s.Handler.(*listener).shared
-	a.memory.Store(maxMemory - 100_000)
+	must(t, a.operators.acquire(share{}, bodyMemory, maxMemory-100_000, 0))
 	s.do("POST", "/objects/a", strings.Repeat("x", 100_000)).want(t, 200, "taken")
 	s.do("POST", "/objects/a", strings.Repeat("x", 100)).want(t, 200, "taken")
 	got := s.do("POST", "/objects/a", strings.Repeat("x", 100_001))
@@ -193,9 +193,9 @@ func TestBodyBudget(t *testing.T) {
 	if got.Header.Get("Retry-After") != "1" {
 		t.Errorf("Retry-After is %q", got.Header.Get("Retry-After"))
 	}
-	a.disk.Store(maxDisk - 100_000)
+	must(t, a.operators.acquire(share{}, bodyDisk, maxDisk-100_000, 0))
 	s.do("POST", "/objects/a", strings.Repeat("x", 100_001)).wantError(t, 429, "busy")
-	if memory, disk := a.memory.Load(), a.disk.Load(); memory != maxMemory-100_000 || disk != maxDisk-100_000 {
+	if memory, disk := a.operators.used[bodyMemory], a.operators.used[bodyDisk]; memory != maxMemory-100_000 || disk != maxDisk-100_000 {
 		t.Errorf("%d and %d bytes are still held", memory-maxMemory+100_000, disk-maxDisk+100_000)
 	}
 }

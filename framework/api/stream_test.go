@@ -113,12 +113,12 @@ func TestStreamBounds(t *testing.T) {
 			}
 		}
 		first, _ := changes.next()
-		before := a.memory.Swap(maxMemory - 500)
+		must(t, a.operators.acquire(share{}, bodyMemory, maxMemory-500, 0))
 		s.do("GET", "/objects/a?m="+strings.Repeat("x", 1000), "")
 		if got, _ := changes.next(); got != (event{id: first.id, comment: "waiting: busy"}) {
 			t.Errorf("without memory got %+v", got)
 		}
-		a.memory.Store(before)
+		a.operators.release(share{}, usage{bodyMemory: maxMemory - 500})
 		later, _ := changes.next()
 		for later.comment != "" {
 			later, _ = changes.next()

@@ -24,11 +24,14 @@ func TestServing(t *testing.T) {
 	inFolder(t, visitors+"transport \"http\" {\n max_body = 65536\n}\ntransport \"http\" {\n listen = \"[::1]:0\"\n serves = \"objects\"\n rate = 0\n proxies = [\"10.0.0.2\", \"172.16.0.0/12\", \"fd00::1\"]\n}")
 	c := load(t, sources("station.hcl"))
 	want := []listen.Serving{
-		{ObjectsOnly: true, Hosts: []string{"app.example.com", "192.168.1.7"}, Rate: 50, MaxBody: 8 << 20},
+		{ObjectsOnly: true, Hosts: []string{"app.example.com", "192.168.1.7"}, Rate: 50, MaxBody: 1 << 20, MaxVisitorBody: 1 << 20},
 		{MaxBody: 65536},
-		{ObjectsOnly: true, MaxBody: 8 << 20, Proxies: []netip.Prefix{
+		{ObjectsOnly: true, MaxBody: 1 << 20, MaxVisitorBody: 1 << 20, Proxies: []netip.Prefix{
 			netip.MustParsePrefix("10.0.0.2/32"), netip.MustParsePrefix("172.16.0.0/12"), netip.MustParsePrefix("fd00::1/128"),
 		}},
+	}
+	for i := range want {
+		want[i].UploadsPerClient, want[i].DownloadsPerClient = 256, 256
 	}
 	var got []listen.Serving
 	for _, transport := range c.Transports {

@@ -78,9 +78,6 @@ func TestPutFileLeavesNothing(t *testing.T) {
 	}()
 	go func() { _, _ = io.WriteString(going, "begin"); close(begun) }()
 	<-begun
-	h.streams.uploads = make(chan struct{}) // there is no room for another one
-	_, _, err = h.PutFile(t.Context(), host.FileChange{Object: "a", Name: "f"}, strings.NewReader("x"))
-	fails(t, "a file too many", err, errs.Busy, "")
 	if err := h.Delete(t.Context(), "a", ""); err != nil {
 		t.Fatal(err)
 	}

@@ -20,10 +20,9 @@ type failing struct{ err error }
 
 func (f failing) Read([]byte) (int, error) { return 0, f.err }
 
-// A file is read by its hash, and only so many at once.
+// A file is read by its hash.
 func TestReadFile(t *testing.T) {
 	h := newBench(t, "a.lua", returns("")).Host
-	h.streams.reads = make(chan struct{}, 2)
 	if _, _, err := h.PutFile(t.Context(), host.FileChange{Object: "a", Name: "f"}, strings.NewReader("content")); err != nil {
 		t.Fatal(err)
 	}
@@ -46,29 +45,19 @@ func TestReadFile(t *testing.T) {
 	if got != "tent" || err != nil {
 		t.Errorf("%q, %v", got, err)
 	}
-	for range 3 { // none of these keeps a place
-		_, _, err = read("a", "f", storage.Hash([]byte("other")), 0)
-		wantCode("another hash", err, "file_changed")
-		_, _, err = read("a", "g", hash, 0)
-		wantCode("another name", err, "file_changed")
-		_, _, err = read("b", "f", hash, 0)
-		wantCode("another object", err, "not_found")
-		_, _, err = read("a", "f", hash, 8)
-		wantCode("an offset behind the end", err, "bad_offset")
-	}
+	_, _, err = read("a", "f", storage.Hash([]byte("other")), 0)
+	wantCode("another hash", err, "file_changed")
+	_, _, err = read("a", "g", hash, 0)
+	wantCode("another name", err, "file_changed")
+	_, _, err = read("b", "f", hash, 0)
+	wantCode("another object", err, "not_found")
+	_, _, err = read("a", "f", hash, 8)
+	wantCode("an offset behind the end", err, "bad_offset")
 	_, second, err := read("a", "f", hash, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, _, err = read("a", "f", hash, 0)
-	wantCode("a third reader of two", err, "busy")
-	if errs.From(err).RetryAfter <= 0 {
-		t.Error("a busy station does not say when to come back")
-	}
 	if err := errors.Join(first.Close(), first.Close(), second.Close()); err != nil {
 		t.Error(err)
-	}
-	if got, _, err = read("a", "f", hash, 0); got != "content" || err != nil {
-		t.Errorf("after the others have ended: %q, %v", got, err)
 	}
 }

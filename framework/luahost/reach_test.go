@@ -18,18 +18,24 @@ func TestPayloadMemory(t *testing.T) {
 	for range 20_000 {
 		form = append(form, host.Field{Name: strings.Repeat("n", 100) + string(rune('a'+len(form)%26)) + strings.Repeat("m", len(form)/26%100), Value: strings.Repeat("v", 2000)})
 	}
+	objects := func(n int) host.Call {
+		return host.Call{Type: "application/json", Body: []byte(`{"a":[` + strings.Repeat(`{"b":0},`, n) + "0]}")}
+	}
 	for name, c := range map[string]struct {
 		call host.Call
 		body string
 		code string
 	}{
-		"JSON":       {host.Call{Type: "application/json", Body: []byte(`{"a":` + big(8<<20) + "}")}, "return 1", "memory_limit"},
-		"JSON list":  {host.Call{Type: "application/json", Body: []byte(big(8 << 20))}, "return 1", "memory_limit"},
+		"JSON":       {host.Call{Type: "application/json", Body: []byte(`{"a":` + big(8<<20) + "}")}, "return 1", "too_large"},
+		"JSON list":  {host.Call{Type: "application/json", Body: []byte(big(8 << 20))}, "return 1", "too_large"},
 		"small JSON": {host.Call{Type: "application/json", Body: []byte(big(8 << 10))}, "return #call.json", ""},
-		"form":       {host.Call{Form: form}, "return 1", "memory_limit"},
-		"query":      {host.Call{Query: form}, "return 1", "memory_limit"},
+		"form":       {host.Call{Form: form}, "return 1", "too_large"},
+		"query":      {host.Call{Query: form}, "return 1", "too_large"},
 		"less of it": {host.Call{Form: form[:2000]}, "return #call.form[next(request)]", ""},
-		"body":       {host.Call{Type: "text/plain", Body: make([]byte, 20<<20)}, "local s = ('x'):rep(15 * 2 ^ 20) return #call.body .. #s", "memory_limit"},
+		"body":       {host.Call{Type: "text/plain", Body: make([]byte, 20<<20)}, "local s = ('x'):rep(15 * 2 ^ 20) return #call.body .. #s", "too_large"},
+		"JSON twice": {objects(30_000), "return #call.json.a", "too_large"},
+		"JSON once":  {objects(30_000), "return #request.a", ""},
+		"script bug": {objects(1000), "return ('x'):rep(2 ^ 25)", "memory_limit"},
 		"one body":   {host.Call{Type: "text/plain", Body: make([]byte, 20<<20)}, "return #call.body", ""},
 	} {
 		c.call.Method = "POST"

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -222,7 +223,7 @@ func TestReadAfterClose(t *testing.T) {
 		defer func() { _ = client.Close() }()
 		l := limitConns(nil, 1)
 		l.slots <- struct{}{}
-		c := l.track(server)
+		c := l.track(server, netip.Addr{})
 		c.state(http.StateActive)
 		if err := c.Close(); err != nil {
 			t.Fatal(err)

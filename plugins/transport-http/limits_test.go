@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -126,23 +127,30 @@ func TestSlowHeadersAndIdle(t *testing.T) {
 	})
 }
 
-// TestMaxConnections: the option is the bound.
+// TestMaxConnections checks that a connection beyond the limit waits while the others have requests in progress.
 func TestMaxConnections(t *testing.T) {
-	inTime(t, map[string]string{"max_connections": "2"}, hello, func(t *testing.T, dial func() net.Conn, _ func() time.Duration) {
-		first, second := dial(), dial()
-		third := make(chan net.Conn, 1)
-		go func() { third <- dial() }()
-		synctest.Wait()
-		if len(third) > 0 {
-			t.Error("a third connection was accepted beside two")
+	var served atomic.Int64
+	held := func(_ http.ResponseWriter, r *http.Request) {
+		served.Add(1)
+		<-r.Context().Done()
+	}
+	inTime(t, map[string]string{"max_connections": "2"}, held, func(t *testing.T, dial func() net.Conn, _ func() time.Duration) {
+		var conns []net.Conn
+		for range 3 {
+			c := dial()
+			defer func() { _ = c.Close() }()
+			go func() { _, _ = io.WriteString(c, request) }()
+			conns = append(conns, c)
 		}
-		_ = first.Close()
-		synctest.Wait()
-		if len(third) == 0 {
-			t.Fatal("no third connection was accepted although one had ended")
+		time.Sleep(time.Minute)
+		if n := served.Load(); n != 2 {
+			t.Errorf("%d connections were served, want 2", n)
 		}
-		_ = second.Close()
-		_ = (<-third).Close()
+		_ = conns[0].Close()
+		synctest.Wait()
+		if served.Load() != 3 {
+			t.Error("the third connection was not served after the first had ended")
+		}
 	})
 }
 

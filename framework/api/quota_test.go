@@ -1,0 +1,155 @@
+package api
+
+import (
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/dbbasic/station/framework/kernel"
+)
+
+const transfers = `object.access = "public"
+function GET(request)
+  if request.file then return files.response(request.file) end
+  return ("x"):rep(tonumber(request.size or 1))
+end
+POST = GET`
+
+// stalledClient blocks reads of the request body and writes of the response until resume is closed.
+type stalledClient struct {
+	*httptest.ResponseRecorder
+	resume chan struct{}
+}
+
+func (c stalledClient) Read([]byte) (int, error) {
+	<-c.resume
+	return 0, io.ErrUnexpectedEOF
+}
+
+func (c stalledClient) Write([]byte) (int, error) {
+	<-c.resume
+	return 0, io.ErrClosedPipe
+}
+
+// TestTransfersPerClient stalls one transfer, then repeats it from the same address, from others, and as the operator.
+func TestTransfersPerClient(t *testing.T) {
+	fileHeader := "--B\r\nContent-Disposition: form-data; name=f; filename=f\r\n\r\n"
+	for _, c := range []struct{ name, method, query, contentType, body string }{
+		{"file download", "GET", "?file=f", "", ""},
+		{"large response", "GET", "?size=100000", "", ""},
+		{"file upload", "POST", "", "multipart/form-data; boundary=B", fileHeader + "x\r\n--B--\r\n"},
+		{"large body", "POST", "", "text/plain", strings.Repeat("x", 100_000)},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := open(t, "a.lua", transfers)
+				s.do("PUT", "/objects/a?file=f", "content")
+				door := s.at(kernel.Serving{ObjectsOnly: true, UploadsPerClient: 1, DownloadsPerClient: 1})
+				resume := make(chan struct{})
+				for _, address := range []string{"192.0.2.1", "2001:db8::1"} {
+					client := stalledClient{httptest.NewRecorder(), resume}
+					r := httptest.NewRequest(c.method, "http://localhost/objects/a"+c.query, http.NoBody)
+					if c.body != "" {
+						r.Body, r.ContentLength = io.NopCloser(client), int64(len(c.body))
+					}
+					r.RemoteAddr = "127.0.0.1:9"
+					r.Header.Set("Content-Type", c.contentType)
+					r.Header.Set("X-Forwarded-For", address)
+					go door.sendThrough(client, client.ResponseRecorder, r)
+				}
+				synctest.Wait()
+				check := func(address string, want int) {
+					t.Helper()
+					got := door.do(c.method, "/objects/a"+c.query, c.body, "Content-Type: "+c.contentType, "X-Forwarded-For: "+address)
+					if got.StatusCode != want {
+						t.Errorf("%s got %d %.200s, want %d", address, got.StatusCode, got.body, want)
+					}
+				}
+				check("192.0.2.1", 429)
+				check("::ffff:192.0.2.1", 429)
+				check("2001:db8::2", 429)
+				check("192.0.2.2", 200)
+				check("2001:db8:0:1::1", 200)
+				door.do("POST", "/objects/a", "small", "X-Forwarded-For: 192.0.2.1").want(t, 200, "x")
+				close(resume)
+				synctest.Wait()
+				check("192.0.2.1", 200)
+				visitors := &s.Handler.(*listener).visitors
+				if visitors.used != (usage{}) || len(visitors.clients) > 0 {
+					t.Errorf("resources are still held: %v by %v", visitors.used, visitors.clients)
+				}
+
+				for r := range numResources {
+					must(t, visitors.acquire(share{}, r, resources[r].capacity, 0))
+				}
+				check("192.0.2.2", 429)
+				got := s.do(c.method, "/objects/a"+c.query, c.body, "Content-Type: "+c.contentType)
+				if got.StatusCode != 200 {
+					t.Errorf("with the visitors' pool used up, the operator got %d %.200s", got.StatusCode, got.body)
+				}
+			})
+		})
+	}
+}
+
+// TestRefusedResponseOfWrite checks that a client is not told to repeat a POST that has already run.
+func TestRefusedResponseOfWrite(t *testing.T) {
+	s := open(t, "a.lua", transfers)
+	must(t, s.Handler.(*listener).visitors.acquire(share{}, downloadSlots, maxDownloads, 0))
+	s.at(kernel.Serving{ObjectsOnly: true}).do("POST", "/objects/a?size=100000", "").wantError(t, 504, "outcome_unknown")
+}
+
+func TestGreedyClientsLeaveRoom(t *testing.T) {
+	for r := range numResources {
+		var p pool
+		unit := resources[r].capacity / 1024
+		address := netip.MustParseAddr("192.0.2.1")
+		for range 8 {
+			taken := 0
+			for p.acquire(share{client: address, fair: true}, r, unit, 0) == nil {
+				taken++
+			}
+			if taken == 0 {
+				t.Errorf("%s: nothing was left for %v", resources[r].name, address)
+			}
+			address = address.Next()
+		}
+	}
+}
+
+func TestGETCannotUpload(t *testing.T) {
+	s := open(t, "a.lua", transfers)
+	form := formPart(`name="f"; filename="f"`, "", "content") + formEnd
+	for _, method := range []string{"GET", "HEAD"} {
+		s.do(method, "/objects/a", form, multiPart).wantError(t, 400, "bad_form")
+	}
+	if n := s.store.received.Load(); n != 0 {
+		t.Errorf("storage received %d bytes", n)
+	}
+}
+
+// TestVisitorBodyLimit checks that the lower limit follows the caller, even on the operator's listener.
+func TestVisitorBodyLimit(t *testing.T) {
+	const limit = 100_000
+	s := open(t, "a.lua", transfers).at(kernel.Serving{MaxVisitorBody: limit})
+	large := strings.Repeat("x", limit+1)
+	s.do("POST", "/objects/a", large).want(t, 200, "x")
+	emptyMembers := strings.Repeat(zipped(t, ""), limit)
+	for _, visitor := range []string{"X-Forwarded-For: 192.0.2.1", "Sec-Fetch-Site: cross-site"} {
+		s.do("POST", "/objects/a", large[1:], visitor).want(t, 200, "x")
+		s.do("POST", "/objects/a", formPart(`name="f"; filename="f"`, "", large)+formEnd, multiPart, visitor).want(t, 200, "x")
+		for _, got := range []answer{
+			s.do("POST", "/objects/a", large, visitor),
+			s.do("GET", "/objects/a", large, visitor),
+			s.do("POST", "/objects/a", zipped(t, large), "Content-Encoding: gzip", visitor),
+			s.do("POST", "/objects/a", emptyMembers, "Content-Encoding: gzip", visitor),
+			s.do("POST", "/objects/a", formPart(`name="f"`, "", large)+formEnd, multiPart, visitor),
+		} {
+			got.wantError(t, 413, "too_large")
+		}
+	}
+}
