@@ -72,7 +72,7 @@ func TestAnonymousRequestMemory(t *testing.T) {
 		{"nested objects", "GET", jsonType, fill("[", `{"":{"":{"":0}}},`, "0]", mib), 413, 150},
 		{"empty objects", "GET", jsonType, fill("[", "{},", "0]", mib), 413, 150},
 		{"empty arrays", "GET", jsonType, fill("[", "[],", "0]", mib), 413, 150},
-		{"objects decoded twice", "PUT", jsonType, fill("[", `{"a":0},`, "0]", mib/3), 413, 150},
+		{"objects decoded twice", "PUT", jsonType, fill(`{"a":[`, `{"a":0},`, "0]}", mib/4), 413, 150},
 		{"numbers decoded twice", "PUT", jsonType, fill("[", "1,", "0]", mib), 200, 150},
 		{"deep nesting", "GET", jsonType, fill("", "[", "", mib), 400, 150},
 		{"many fields", "PUT", formType, fill("", "a&", "", mib), 413, 150},

@@ -13,6 +13,9 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
+// evictionSample is how many stalled connections are compared to choose one for eviction.
+const evictionSample = 64
+
 // limitConns returns a listener that has at most n connections open. While there are n, a new
 // connection replaces one that is stalled, or else waits.
 func limitConns(ln net.Listener, n int) *limited {
@@ -119,16 +122,24 @@ func (l *limited) acquireSlot() bool {
 }
 
 // longestStalled returns the connection that has waited longest for bytes from its client,
-// or nil if none has waited for stallTime.
+// or nil if none has waited for stallTime. It compares a sample, so that a flood of connections stays cheap.
 func (l *limited) longestStalled() *conn {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var longest *conn
-	earliest := l.clock() - int64(stallTime)
+	cutoff := l.clock() - int64(stallTime)
+	earliest, compared := cutoff, 0
 	for c := range l.conns {
 		since := c.readingSince.Load()
-		if since != 0 && since <= earliest {
+		if since == 0 || since > cutoff {
+			continue
+		}
+		if since <= earliest {
 			longest, earliest = c, since
+		}
+		compared++
+		if compared == evictionSample {
+			break
 		}
 	}
 	return longest

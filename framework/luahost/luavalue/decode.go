@@ -97,7 +97,7 @@ func (d *decoder) value(into *lua.LTable) lua.LValue {
 	switch d.data[d.pos] {
 	case '{':
 		if into == nil {
-			into = d.newObject()
+			into = d.L.CreateTable(0, 4)
 		}
 		d.fields(into)
 		return into
@@ -116,19 +116,6 @@ func (d *decoder) value(into *lua.LTable) lua.LValue {
 		return Null
 	}
 	return d.number()
-}
-
-// newObject returns a table for the object that starts at the current position. An empty object
-// gets no map, which would take memory that the VM's account does not see.
-func (d *decoder) newObject() *lua.LTable {
-	next := d.pos + 1
-	for d.data[next] <= ' ' {
-		next++
-	}
-	if d.data[next] == '}' {
-		return d.L.CreateTable(0, 0)
-	}
-	return d.L.CreateTable(0, 4)
 }
 
 // more steps over a bracket or comma, and reports whether an item follows.
