@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 const transfers = `object.access = "public"
@@ -150,6 +151,24 @@ func TestVisitorBodyLimit(t *testing.T) {
 			s.do("POST", "/objects/a", formPart(`name="f"`, "", large)+formEnd, multiPart, visitor),
 		} {
 			got.wantError(t, 413, "too_large")
+		}
+	}
+}
+
+// TestForwardedVisitorLimits checks that the object's home applies the limits of the station that the visitor reached.
+func TestForwardedVisitorLimits(t *testing.T) {
+	c := tie(t, []id.Station{"a", "b"}, "site.lua", transfers)
+	c.move("site", "b")
+	door := c.stations["a"].at(kernel.Serving{ObjectsOnly: true, MaxVisitorBody: 10, DownloadsPerClient: 1})
+	greedy := share{client: netip.MustParseAddr("192.0.2.1"), fair: true}
+	must(t, c.stations["b"].Handler.(*listener).visitors.acquire(greedy, downloadSlots, 1, 0))
+	for want, got := range map[int]answer{
+		413: door.do("POST", "/objects/site", "12345678901"),
+		429: door.do("GET", "/objects/site?size=100000", "", "X-Forwarded-For: 192.0.2.1"),
+		200: door.do("GET", "/objects/site?size=100000", "", "X-Forwarded-For: 192.0.2.2"),
+	} {
+		if got.StatusCode != want {
+			t.Errorf("got %d %.200s, want %d", got.StatusCode, got.body, want)
 		}
 	}
 }

@@ -38,8 +38,7 @@ const (
 // schema declares the settings of the plugin.
 var schema = plugin.Schema{{
 	Name: "max_connections", Type: plugin.Integer, Default: strconv.Itoa(maxConns), Min: 1, Max: 1 << 20,
-	Doc: "How many connections may be open at once. " +
-		"A further one replaces the connection whose client has been silent longest, or waits.",
+	Doc: "How many connections may be open at once. A further one replaces a stalled connection, or waits.",
 }, {
 	Name: "max_connections_per_client", Type: plugin.Integer, Default: strconv.Itoa(clientConns), Min: 1, Max: 1 << 20,
 	Doc: "How many connections one client address may have open at once. This machine and the addresses in proxies are exempt.",
