@@ -25,6 +25,8 @@ type carrier struct {
 	rows    int                  // lines of objects.tsv
 	buf     []byte
 	swept   int // where in the list of objects the look for old log entries is
+
+	oversized map[*object]struct{} // objects whose logs the next checkpoint trims
 }
 
 // dirt is what Commit leaves for the carrier.
@@ -33,6 +35,8 @@ type dirt struct {
 	merges  queue         // objects whose files of state are to be merged
 	work    chan struct{} // something is to be done
 	urgent  chan struct{} // a segment is full
+
+	unchecked queue // objects whose logs may be oversized without having been written to
 }
 
 // queue is objects that wait for the carrier.
@@ -52,6 +56,16 @@ func (q *queue) take() []*object {
 	defer q.mu.Unlock()
 	list := q.list
 	q.list = nil
+	return list
+}
+
+// takeLast removes and returns up to n of the most recently added objects.
+func (q *queue) takeLast(n int) []*object {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	rest := max(len(q.list)-n, 0)
+	list := slices.Clone(q.list[rest:])
+	q.list = q.list[:rest]
 	return list
 }
 
@@ -100,6 +114,10 @@ func (s *Store) startCarrier() {
 	s.dirt.work, s.dirt.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.carrier.stop = cancel
+	s.carrier.oversized = map[*object]struct{}{}
+	for _, name := range s.objects.list() { // the limit may have been lowered, or a crash may have interrupted a trim
+		s.dirt.unchecked.add(s.objects.get(name))
+	}
 	if s.manual {
 		return
 	}
@@ -167,7 +185,7 @@ func (s *Store) restAfter(took time.Duration) time.Duration {
 	return min(max(s.carryDelay, restShare*took), restShare*s.carryDelay)
 }
 
-// round carries over what is pending, and checkpoints where a segment is full
+// round carries over what is pending, and checkpoints where a segment is full, a log is oversized
 // or all is set. Only one goroutine calls it at a time.
 func (s *Store) round(all bool) error {
 	s.journalMu.Lock()
@@ -185,7 +203,10 @@ func (s *Store) round(all bool) error {
 	if all {
 		_ = s.dropUploads(s.expired) // what fails is logged, and holds no checkpoint up
 	}
-	if err == nil && (len(sealed) > 0 || all) {
+	if err == nil {
+		s.checkLogs()
+	}
+	if err == nil && (len(sealed) > 0 || all || len(s.carrier.oversized) > 0) {
 		err = s.checkpoint(sealed)
 	}
 	if fe, ok := errors.AsType[vfs.SyncError](err); ok {
@@ -323,6 +344,9 @@ func (s *Store) carryObject(o *object, v view) error {
 	o.mu.Lock()
 	o.pending = slices.Clone(o.pending[v.all:])
 	o.mu.Unlock()
+	if o.touched[logKind].size > 0 {
+		s.checkLog(o, o.touched[logKind].size)
+	}
 	return nil
 }
 

@@ -2,6 +2,8 @@ package storagetsv
 
 import (
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/dbbasic/station/plugins/storage-tsv/journal"
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
@@ -20,9 +22,10 @@ func (s *Store) checkpoint(sealed []uint64) error {
 	if err := s.writeRows(); err != nil {
 		return err
 	}
-	var covered []*object
+	covered := slices.Collect(maps.Keys(s.carrier.oversized))
 	for o := range s.carrier.touched {
-		if s.logRetention > 0 || o.touched[logKind].size >= s.logSize {
+		_, oversized := s.carrier.oversized[o]
+		if !oversized && (s.logRetention > 0 || o.touched[logKind].size >= s.logSize) {
 			covered = append(covered, o)
 		}
 		o.touched = [allKinds]mark{}

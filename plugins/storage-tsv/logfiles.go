@@ -1,6 +1,7 @@
 package storagetsv
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -15,6 +16,8 @@ import (
 type logFiles struct {
 	closed []logfile.Name            // oldest first; elements are never changed
 	times  map[logfile.Name][]moment // of those in which somebody has looked for a time
+	sizes  []int64                   // sizes of the first closed files; see closedLogSize
+	stale  []logfile.Name            // files that trimming has dropped from the log but not yet removed
 }
 
 // moment is the running maximum of the times before an entry, or before the end, of a closed file.
@@ -37,7 +40,13 @@ func (s *Store) listLog(o *object) (*logFiles, error) {
 			l.closed = append(l.closed, n)
 		}
 	}
-	slices.SortFunc(l.closed, logfile.Name.Compare)
+	slices.SortFunc(l.closed, func(a, b logfile.Name) int { return cmp.Or(a.Compare(b), cmp.Compare(a.Trimmed, b.Trimmed)) })
+	for i, name := range slices.Backward(l.closed) {
+		if name.Trimmed > 0 { // the log starts at the newest trimmed file
+			l.stale, l.closed = l.closed[:i], l.closed[i:]
+			break
+		}
+	}
 	o.log = l
 	return l, nil
 }
@@ -63,6 +72,7 @@ func (s *Store) carryLog(o *object, pending []change) error {
 // tidyLog closes log.tsv where it is full or, where logs are not kept for ever, old,
 // and removes closed files whose newest entry is too old. A checkpoint has covered what
 // they hold, so that no replay writes a part of it again. The caller holds o.files.
+// It also trims a log that checkLog found oversized.
 func (s *Store) tidyLog(o *object) error {
 	at := o.look()
 	at.pending = nil
@@ -72,12 +82,19 @@ func (s *Store) tidyLog(o *object) error {
 	}
 	defer v.close()
 	l, size := o.log, v.end().at
-	if v.active != (logfile.Name{}) && (size >= s.logSize || s.tooOld(v.active.Time, s.logRetention/8)) {
+	_, oversized := s.carrier.oversized[o]
+	if v.active != (logfile.Name{}) && (oversized || size >= s.logSize || s.tooOld(v.active.Time, s.logRetention/8)) {
 		if err := s.fs.Rename(o.table(logKind).name, o.closedPath(v.active)); err != nil {
 			return err
 		}
 		l.closed = append(l.closed, v.active)
 		s.damage.forget(o.table(logKind).name)
+	}
+	if oversized {
+		if err := s.trimLog(o); err != nil {
+			return err
+		}
+		l = o.log
 	}
 	for len(l.closed) > 0 && s.tooOld(l.closed[0].Time, s.logRetention) {
 		oldest := l.closed[0]
@@ -88,15 +105,24 @@ func (s *Store) tidyLog(o *object) error {
 			}
 		}
 		path := o.closedPath(oldest)
-		index := strings.TrimSuffix(path, ".tsv") + ".idx" // of an older version
-		if err := errors.Join(vfs.UnlessMissing(s.fs.Remove(path)), vfs.UnlessMissing(s.fs.Remove(index))); err != nil {
+		if err := s.removeLogFile(o, oldest); err != nil {
 			return err
 		}
 		s.log.Info("a file of a log was removed: its entries are older than the log is kept", "file", path)
-		l.closed = l.closed[1:]
+		l.closed, l.sizes = l.closed[1:], nil
 		delete(l.times, oldest)
 	}
 	return nil
+}
+
+// removeLogFile removes a closed file. Running exports can still read it. The caller holds o.files.
+func (s *Store) removeLogFile(o *object, name logfile.Name) error {
+	for _, e := range o.exports {
+		e.log.hold(name)
+	}
+	path := o.closedPath(name)
+	index := strings.TrimSuffix(path, ".tsv") + ".idx" // of an older version
+	return errors.Join(vfs.UnlessMissing(s.fs.Remove(path)), vfs.UnlessMissing(s.fs.Remove(index)))
 }
 
 func (s *Store) tooOld(t int64, age time.Duration) bool {
@@ -158,6 +184,7 @@ const (
 
 // tidyLogs tidies the logs of the objects that a checkpoint has covered, and some of the others.
 func (s *Store) tidyLogs(covered []*object) error {
+	defer clear(s.carrier.oversized) // after a failure, the next write to the log tries again
 	written := len(covered)
 	if ids := s.objects.list(); s.logRetention > 0 {
 		for range min(len(ids), len(ids)/sweepShare+sweepLeast) {

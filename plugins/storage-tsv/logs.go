@@ -170,13 +170,14 @@ func (p *pager) prefix(oldest bool) string {
 }
 
 func (p *pager) cursorAt(oldest bool, at place) string {
-	return p.prefix(oldest) + p.v.name(at.file).String() + "." + strconv.FormatInt(at.at, 10)
+	name := p.v.name(at.file)
+	return p.prefix(oldest) + name.String() + "." + strconv.FormatInt(name.Trimmed+at.at, 10)
 }
 
 // cursor reads the query's cursor: the name of a file, and an offset in it
 // where a line begins. An offset behind the end of a file that was closed since
 // counts on in the next one. Where the file has been removed since, what is left
-// of the log is newer.
+// of the log is newer. Offsets count the bytes that were trimmed from the file.
 func (p *pager) cursor() (place, error) {
 	rest, ok := strings.CutPrefix(p.q.Cursor, p.prefix(p.q.Oldest))
 	file, digits, dot := strings.Cut(rest, ".")
@@ -186,6 +187,10 @@ func (p *pager) cursor() (place, error) {
 		return place{}, badCursor(p.q.Cursor)
 	}
 	i, there := p.v.find(name)
+	if r := p.v.removed; r != nil && r.name.Compare(name) == 0 && at > r.end {
+		i, there = p.v.find(r.next)
+		at += logHeaderSize - r.end
+	}
 	if !there && p.v.Sequence > 0 { // there was a log
 		return place{i, 0}, nil
 	}
@@ -196,6 +201,11 @@ func (p *pager) cursor() (place, error) {
 		}
 		if n > i {
 			at += int64(len(text.LogHeader))
+		}
+		trimmed := p.v.name(n).Trimmed
+		at -= trimmed
+		if trimmed > 0 && at < logHeaderSize {
+			return place{n, 0}, nil
 		}
 		if at > f.size {
 			at -= f.size

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"slices"
 	"sort"
 
@@ -40,6 +41,12 @@ type logView struct {
 	closed []logfile.Name
 	active logfile.Name // of log.tsv and what is pending behind it; zero without an entry
 	files  map[int]*logFile
+
+	removed *removedLogFile
+
+	// For exports, which read the files in order. Guarded by o.files.
+	held   map[int]*logFile // files that were opened just before their removal
+	opened int              // the number of closed files that the export has opened
 }
 
 // logFile is an open file of a log, the last one with what is pending.
@@ -59,7 +66,7 @@ func (s *Store) viewLog(o *object, at view) (*logView, error) {
 		if err != nil {
 			return nil, err
 		}
-		v.closed = l.closed
+		v.closed, v.removed = l.closed, o.removedLog
 		if a.f, a.size, err = s.openWhole(a.path, vfs.Read); vfs.UnlessMissing(err) != nil {
 			return nil, err
 		}
@@ -136,11 +143,30 @@ func (v *logView) nameActive(a *logFile) error {
 }
 
 func (v *logView) close() {
+	maps.Copy(v.files, v.held)
 	for _, f := range v.files {
 		if f.f != nil {
 			_ = f.f.Close() // it was read
 		}
 	}
+}
+
+// hold opens a file that is about to be removed, if the export has yet to read it. If the file cannot be held,
+// the export fails with errGone when it gets there. The caller holds o.files.
+func (v *logView) hold(name logfile.Name) {
+	i := slices.Index(v.closed, name)
+	if i < v.opened || v.held[i] != nil || len(v.held) >= maxHeld {
+		return
+	}
+	path := v.o.closedPath(name)
+	f, size, err := v.s.openWhole(path, vfs.Read)
+	if err != nil {
+		return
+	}
+	if v.held == nil {
+		v.held = map[int]*logFile{}
+	}
+	v.held[i] = &logFile{path: path, f: f, r: f, size: size}
 }
 
 // done closes a closed file that was read to its end: there may be more than descriptors.
@@ -167,7 +193,7 @@ func (v *logView) name(i int) logfile.Name {
 // than all is log.tsv, whose first entry counts by itself once the files before are removed.
 func (v *logView) find(n logfile.Name) (i int, there bool) {
 	i = sort.Search(len(v.closed), func(i int) bool { return v.closed[i].Compare(n) >= 0 })
-	return i, v.name(i) == n || i == v.last() && v.active != (logfile.Name{}) && v.active.Compare(n) < 0
+	return i, v.name(i).Compare(n) == 0 || i == v.last() && v.active != (logfile.Name{}) && v.active.Compare(n) < 0
 }
 
 // errGone says that the files are no longer those of the view.
@@ -184,6 +210,12 @@ func (v *logView) open(i int) (*logFile, error) {
 	defer o.files.Unlock()
 	if !v.current() {
 		return nil, errGone
+	}
+	v.opened = i + 1
+	if f := v.held[i]; f != nil {
+		delete(v.held, i)
+		v.files[i] = f
+		return f, nil
 	}
 	f, size, err := v.s.openWhole(path, vfs.Read)
 	if errors.Is(err, fs.ErrNotExist) {

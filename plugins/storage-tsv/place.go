@@ -74,6 +74,8 @@ func (in *importer) commit() error {
 	if in.before == nil {
 		s.objects.add(o)
 	}
+	s.dirt.unchecked.add(o)
+	s.dirt.wake(false)
 	s.observe(max(in.tip.high, hlc.Time(s.high.Load())))
 	return nil
 }

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -75,6 +76,7 @@ type Store struct {
 
 	fsync        fsyncMode
 	logRetention time.Duration // 0: entries are kept for ever
+	maxLogSize   int64         // bytes per object
 
 	journal journal.Journal // guarded by journalMu
 	start   replay          // what the journal held
@@ -136,6 +138,7 @@ func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 		return err
 	}
 	s.fsync, s.logRetention = fsyncMode(v.String("fsync")), cmp.Or(s.logRetention, v.Duration("log_retention")) // what a test has set stays
+	s.maxLogSize = cmp.Or(s.maxLogSize, v.Integer("max_log_size"))
 	s.dir, s.station = c.DataDir, c.Station
 	if err := s.openFolder(ctx); err != nil {
 		if e, ok := errors.AsType[*errs.Error](err); ok {
@@ -343,6 +346,14 @@ var schema = plugin.Schema{
 		Name: "log_retention", Type: plugin.Duration, Default: "0",
 		Doc: "How long log entries are kept at least, such as 720h or 30d, and at most an eighth longer. 0 keeps them for ever.",
 	},
+	{
+		Name:    "max_log_size",
+		Type:    plugin.Integer,
+		Default: strconv.Itoa(defaultMaxLogSize),
+		Min:     minMaxLogSize,
+		Max:     1 << 50,
+		Doc:     "Size limit of each object's log, in bytes. A log that exceeds it loses its oldest entries, regardless of log_retention.",
+	},
 }
 
 // opened says, in one line, what a start has found, without what there was none of. It is a warning where something was
@@ -371,7 +382,8 @@ func (s *Store) opened(took time.Duration) {
 			found = append(found, f.name, f.count)
 		}
 	}
-	found = append(found, "fsync", string(s.fsync), "log_retention", retention, "took", took.Round(time.Millisecond).String())
+	found = append(found, "fsync", string(s.fsync), "log_retention", retention, "max_log_size", s.maxLogSize)
+	found = append(found, "took", took.Round(time.Millisecond).String())
 	s.log.Log(context.Background(), level, "data folder opened", found...)
 	if m, is := unsyncedModes[s.fsync]; is {
 		s.log.Warn("fsync is " + string(s.fsync) + ": a power cut may take changes that were acknowledged " + m.takes)

@@ -253,7 +253,10 @@ func syncWorkloads(t *testing.T) []workload {
 	everywhere := crashes("TestCrashEverywhere", 300, func(int) (uint64, fate, int) {
 		return rnd.Uint64N(8), [...]fate{lost, lost, mixed, killed}[rnd.IntN(4)], 1 + rnd.IntN(500)
 	}, func(t testing.TB, seed uint64, f fate, at int) { crashRun(t, seed, at, f, nil) })
-	return append(list, imports, everywhere)
+	trims := crashes("TestCrashWhileTrimming", 900, func(i int) (uint64, fate, int) {
+		return uint64(i), [...]fate{lost, mixed, mixed}[i%3], 30 + i/3
+	}, func(t testing.TB, seed uint64, f fate, at int) { trimCrash(t, seed, f, at) })
+	return append(list, imports, everywhere, trims)
 }
 
 // crashes is a workload of n crashes.

@@ -15,6 +15,10 @@ import (
 type Name struct {
 	Time int64 // microseconds since 1970
 	N    int   // from 1
+
+	// Trimmed is the number of bytes of entries that were removed from the start of the file.
+	// It is not part of the file's identity: Compare and String ignore it.
+	Trimmed int64
 }
 
 // NoTime is before the time of every entry.
@@ -40,10 +44,10 @@ func Micro(t time.Time) int64 {
 func After(closed []Name, t int64) Name {
 	if len(closed) > 0 {
 		if last := closed[len(closed)-1]; t <= last.Time {
-			return Name{last.Time, last.N + 1}
+			return Name{Time: last.Time, N: last.N + 1}
 		}
 	}
-	return Name{t, 1}
+	return Name{Time: t, N: 1}
 }
 
 // Compare orders names as the files follow each other.
@@ -61,16 +65,23 @@ func (n Name) Base() string {
 	if n.N > 1 {
 		b += "_" + strconv.Itoa(n.N)
 	}
+	if n.Trimmed > 0 {
+		b += "+" + strconv.FormatInt(n.Trimmed, 10)
+	}
 	return b
 }
 
 // Parse reads the name of a closed file without its extension.
 func Parse(base string) (Name, bool) {
-	stamp, digits, more := strings.Cut(base, "_")
+	original, trimmed, isTrimmed := strings.Cut(base, "+")
+	stamp, digits, more := strings.Cut(original, "_")
 	t, err := time.Parse(layout, stamp)
-	n := Name{t.UnixMicro(), 1}
+	n := Name{Time: t.UnixMicro(), N: 1}
 	if err == nil && more {
 		n.N, err = strconv.Atoi(digits)
+	}
+	if err == nil && isTrimmed {
+		n.Trimmed, err = strconv.ParseInt(trimmed, 10, 64)
 	}
 	return n, err == nil && n.Base() == base
 }
@@ -85,6 +96,6 @@ func ParseCursor(s string) (n Name, ok bool) {
 	t, digits, ok := strings.Cut(s, "_")
 	at, err1 := strconv.ParseInt(t, 10, 64)
 	k, err2 := strconv.Atoi(digits)
-	n = Name{at, k}
+	n = Name{Time: at, N: k}
 	return n, ok && err1 == nil && err2 == nil && n.String() == s
 }

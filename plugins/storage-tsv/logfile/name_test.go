@@ -8,10 +8,10 @@ import (
 func TestLogNames(t *testing.T) {
 	day := time.Date(2026, 11, 23, 20, 15, 30, 123456000, time.UTC).UnixMicro()
 	for n, want := range map[Name]string{
-		{day, 1}:       "log-20261123T201530.123456Z",
-		{day, 12}:      "log-20261123T201530.123456Z_12",
-		{firstTime, 1}: "log-00000101T000000.000000Z",
-		{lastTime, 2}:  "log-99991231T235959.999999Z_2",
+		{Time: day, N: 1}:       "log-20261123T201530.123456Z",
+		{Time: day, N: 12}:      "log-20261123T201530.123456Z_12",
+		{Time: firstTime, N: 1}: "log-00000101T000000.000000Z",
+		{Time: lastTime, N: 2}:  "log-99991231T235959.999999Z_2",
 	} {
 		if got := n.Base(); got != want {
 			t.Errorf("%v is %s, want %s", n, got, want)
@@ -22,6 +22,10 @@ func TestLogNames(t *testing.T) {
 		if got, ok := ParseCursor(n.String()); !ok || got != n {
 			t.Errorf("%s is %v, %v; want %v", n, got, ok, n)
 		}
+	}
+	trimmed := Name{Time: day, N: 2, Trimmed: 4096}
+	if got, ok := Parse("log-20261123T201530.123456Z_2+4096"); !ok || got != trimmed {
+		t.Errorf("a trimmed file is %#v, %v; want %#v", got, ok, trimmed)
 	}
 	for _, bad := range []string{"log", "log-", "log-20261123T201530.123456Z_1", "log-20261123T201530.123456Z_02", "log-20261123T201530.123456Z_x", "log-2026"} {
 		if _, ok := Parse(bad); ok {
