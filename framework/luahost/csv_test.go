@@ -20,17 +20,15 @@ func TestCSVParse(t *testing.T) {
 		{`"a\tb,c\td\n1\t2\t3"`, `[{"a":"1","b,c":"2","d":"3"}]`},
 		{`"a|b\n1,5|2", { separator = "|" }`, `[{"a":"1,5","b":"2"}]`},
 		{`"a\n1\n\n2"`, `[{"a":"1"},{"a":"2"}]`},
-		{`"a,a,\n1,2,3"`, `[{"":"3","a":"2"}]`}, // as a query, the last one counts
 		{`"a,b\n1\n", { header = false }`, `[["a","b"],["1"]]`},
 		{`"a,b"`, `[]`}, {`""`, `[]`}, {`"\239\187\191"`, `[]`},
 	} {
 		want(t, newFake(), "return (csv.parse("+c.args+"))", c.want)
 	}
 	for args, text := range map[string]string{
-		`"a,b\n1,2\n3"`:         "the first row has 2 fields, and line 3 has 1",
-		`"a\n\"x\ny"`:           `line 2: extraneous or missing " in quoted-field`,
-		`'a,b\n1,2\n3,5" pipe'`: `line 3: bare " in non-quoted-field`,
-		`"PK\3\4\0\200"`:        "this is no CSV file: save the table as CSV UTF-8",
+		`"a,b\n1,2\n3"`:  "the first row has 2 fields, and line 3 has 1",
+		`"a\n\"x\ny"`:    "line 2: a quoted field has no closing quote",
+		`"PK\3\4\0\200"`: "this is no CSV file: save the table as CSV UTF-8",
 	} {
 		want(t, newFake(), "local rows, why = csv.parse("+args+") return tostring(rows) .. ' ' .. why", "nil "+text)
 	}
@@ -39,8 +37,9 @@ func TestCSVParse(t *testing.T) {
 		"'a', 5":                     "table expected",
 		"'a', { separator = '' }":    "csv.parse: separator must be one character",
 		"'a', { separator = ';;' }":  "csv.parse: separator must be one character",
-		"'a', { separator = '\\n' }": "csv.parse: csv: invalid field or comment delimiter",
+		"'a', { separator = '\\n' }": `csv.parse: "\n" cannot be a separator`,
 		"'a', { separator = {} }":    "csv.parse: separator must be a string, not a table",
+		"'a', { header = 'no' }":     "csv.parse: header must be true or false",
 		"'a', { delimiter = ';' }":   "csv.parse: there is no option 'delimiter': use separator or header",
 	} {
 		_ = wantError(t, newFake(), "csv.parse("+args+")", errs.Script, text)
@@ -65,7 +64,7 @@ func TestCSVFormat(t *testing.T) {
 		"{ { 1 } }, { columns = { 'a' } }": "csv.format: row 1 is a list, and columns names fields",
 		"{ { 1, {} } }":                    "csv.format: field 2 of row 1 is a table",
 		"{}, { columns = 'a' }":            "csv.format: columns must be a list of names, not a string",
-		"{ { 1 } }, { separator = '\"' }":  "csv.format: csv: invalid field or comment delimiter",
+		"{ { 1 } }, { separator = '\"' }":  `csv.format: "\"" cannot be a separator`,
 		"{}, { header = true }":            "csv.format: there is no option 'header': use columns or separator",
 	} {
 		_ = wantError(t, newFake(), "csv.format("+args+")", errs.Script, text)
@@ -79,7 +78,7 @@ func TestCSVRoundTrip(t *testing.T) {
 		return (assert(csv.parse(csv.format(rows, { separator = request.separator }), { separator = request.separator, header = false })))
 	end`)
 	rapid.Check(t, func(t *rapid.T) {
-		row := rapid.SliceOfN(rapid.StringMatching(`[ab ,;"\n\té.\\]*`), 1, 4)
+		row := rapid.SliceOfN(rapid.StringMatching(`(sep=)?[ab ,;"\r\n\té.\\]*`), 1, 4)
 		rows := rapid.SliceOfN(row, 1, 4).Draw(t, "rows")
 		text, err := json.Marshal(rows)
 		if err != nil {

@@ -23,14 +23,15 @@ func TestTimeParse(t *testing.T) {
 		"Sun Nov  6 08:49:37 UTC 1994":                                     "1994-11-06T08:49:37.000Z", // date
 		"Wed Oct 10 20:19:24 +0000 2018":                                   "2018-10-10T20:19:24.000Z", // X
 		"Fri, 21 Nov 1997 09:55:06 -0600":                                  "1997-11-21T15:55:06.000Z", // RFC 5322
-		"Fri, 1 Nov 1997 09:55 EST":                                        "1997-11-01T14:55:00.000Z",
+		"Sat, 1 Nov 1997 09:55 EST":                                        "1997-11-01T14:55:00.000Z",
 		"21 Nov 1997 09:55:06 PDT (comment)":                               "1997-11-21T16:55:06.000Z",
 		"Wed Oct 21 2015 09:28:00 GMT+0200 (Central European Summer Time)": "2015-10-21T07:28:00.000Z", // JavaScript
 	} {
 		want(t, newFake(), "return time.iso((assert(time.parse('"+text+"'))))", iso)
 	}
 	for _, text := range []string{
-		"", "13:23", "2018-11-11 13:23:52 AM", "2018-11-11 13:23:52 CET", "2018-11-11 25:23:52 UTC", "2018-02-30 13:23:52 UTC", "2018-11-11 13:23:52 +2500",
+		"", "13:23", "2018-11-11 13:23:52 AM", "2018-11-11 13:23:52 +05:", "2018-11-11 25:23:52 UTC",
+		"2018-02-30 13:23:52 UTC", "2018-11-11 13:23:52 +2500",
 		"2018-11-11+0100", "2018-11", "11/12/2018", "0000-01-01 00:00:00 +0100", "9999-12-31 23:59:59 -0100",
 	} {
 		want(t, newFake(), "local t, why = time.parse('"+text+"') return { tostring(t), why }", `["nil","'`+text+`' is no time like 2006-01-02T15:04:05Z or 2006-01-02"]`)
@@ -68,7 +69,7 @@ func TestTimeFormat(t *testing.T) {
 		{"return time.format(0, '%Y-%m-%d %H:%M:%S %z')", "1970-01-01 00:00:00 +0000"},
 		{"return time.format(1767607200, '%A, %-d %B %Y, %H:%M %Z', 'Europe/Berlin')", "Monday, 5 January 2026, 11:00 CET"},
 		{"return time.format(1767607200.25, 'é %%%a %b %e %I %p %j %u %V %L', json.null)", "é %Mon Jan  5 10 AM 005 1 02 250"},
-		{"return #time.format(nil, '%F')", "10"},
+		{"return #time.format(time.now(), '%F')", "10"},
 		{"return time.format(0, ('%+'):rep(3)) == ('Thu Jan  1 00:00:00 UTC 1970'):rep(3)", "true"},
 		{"return time.parts(1774746000, 'Europe/Berlin')", `{"day":29,"hour":3,"min":0,"month":3,"sec":0,"wday":1,"yday":88,"year":2026,"zone":"Europe/Berlin"}`},
 		{"return time.parts(0).zone .. time.parts().year >= 'UTC2026'", "true"},

@@ -45,7 +45,7 @@ export default [
 ["time.now","()","Gives the seconds since 1970, with microseconds."],
 ["time.iso","(t?)","Gives the text of a time in UTC, of now without one."],
 ["time.parse","(text, zone?)","Reads a date or a time, of `zone` if it does not say its own; gives seconds, or nil and what is wrong."],
-["time.format","(t?, layout, zone?)","Gives a time, now for nil, as text: `layout` is one of strftime, such as \"%Y-%m-%d %H:%M\"."],
+["time.format","(t, layout, zone?)","Formats a time with a strftime `layout`, such as \"%Y-%m-%d %H:%M\"."],
 ["time.parts","(t?, zone?)","Gives what calendar and clock show at a time, or now; `wday` is 1 on Sundays."],
 ["time.from","(parts)","Gives the time of such parts; those that are too large go over into the next."],
 ["files.put","(name, bytes, type?)","Makes or replaces a file with the bytes of a string or of an upload."],

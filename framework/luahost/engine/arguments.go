@@ -54,6 +54,20 @@ func OptFloat(L *lua.LState, n int, absent float64) float64 {
 	return Float(L, n)
 }
 
+// RejectNil raises an error if argument n is an explicit nil, which is usually the result of a function that failed.
+// The error includes the most recent Note. An omitted argument is accepted.
+func RejectNil(L *lua.LState, n int, expected string) {
+	if n > L.GetTop() || L.Get(n) != lua.LNil {
+		return
+	}
+	message := expected + " expected, got nil"
+	note := Of(L).note
+	if note != "" {
+		message += ". Before that, " + note
+	}
+	L.ArgError(n, message)
+}
+
 // Int is Float without the fraction.
 func Int(L *lua.LState, n int) int { return int(Float(L, n)) }
 

@@ -34,11 +34,22 @@ const (
 //
 // take is told before the value grows by n bytes, and may panic.
 func Decode(L *lua.LState, data []byte, into *lua.LTable, take func(n int)) (lua.LValue, error) {
-	data = bytes.TrimPrefix(data, []byte("\ufeff")) // which .NET writes
-	if err := check(data); err != nil {
+	d := decoder{L: L, data: data, take: take}
+	return d.document(into)
+}
+
+// DecodeUnique is like Decode, but returns an error if an object repeats a key.
+func DecodeUnique(L *lua.LState, data []byte, take func(n int)) (lua.LValue, error) {
+	d := decoder{L: L, data: data, take: take, unique: true}
+	return d.document(nil)
+}
+
+// document validates and decodes the whole text.
+func (d *decoder) document(into *lua.LTable) (lua.LValue, error) {
+	d.data = bytes.TrimPrefix(d.data, []byte("\ufeff")) // which .NET writes
+	if err := check(d.data); err != nil {
 		return lua.LNil, err
 	}
-	d := decoder{L: L, data: data, take: take}
 	d.space()
 	v := d.value(into)
 	if d.err != nil {
@@ -84,6 +95,8 @@ type decoder struct {
 	pos   int
 	depth int
 	err   error // the first; nothing is read after it
+
+	unique bool // a repeated key is an error
 }
 
 func (d *decoder) space() {
@@ -156,7 +169,12 @@ func (d *decoder) fields(t *lua.LTable) {
 		if first {
 			d.take(4 * keyBytes)
 		}
+		start := d.pos
 		key := d.text()
+		if d.unique && t.RawGetString(key) != lua.LNil {
+			d.err = fmt.Errorf("ambiguous JSON at byte %d: the key %.64q occurs twice", start+1, key)
+			break
+		}
 		d.space()
 		d.pos++ // the colon
 		d.space()

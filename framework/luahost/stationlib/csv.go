@@ -2,10 +2,7 @@ package stationlib
 
 import (
 	"encoding/csv"
-	"errors"
 	"fmt"
-	"io"
-	"slices"
 	"strings"
 	"unicode/utf8"
 
@@ -15,63 +12,6 @@ import (
 	"github.com/dbbasic/station/framework/luahost/engine"
 	"github.com/dbbasic/station/framework/luahost/luavalue"
 )
-
-// csvParse is parse(text, {separator, header}). It gives a table for each row, whose keys are the fields of the first
-// one, or a list where header is false; nil and what is wrong for a text that cannot be read.
-func csvParse(L *lua.LState) int {
-	text, options := engine.String(L, 1), L.OptTable(2, L.CreateTable(0, 0))
-	onlyOptions(L, "csv.parse", options, "separator", "header")
-	refuse := func(format string, args ...any) int {
-		return engine.Nothing(L, "csv.parse", fmt.Sprintf(format, args...))
-	}
-	engine.Charge(L, len(text)/16)
-	if !utf8.ValidString(text) {
-		if strings.Contains(text, "\x00") { // as in an Excel workbook, and in UTF-16
-			return refuse("this is no CSV file: save the table as CSV UTF-8")
-		}
-		text = fromWindows1252(L, text)
-	}
-	text = strings.TrimPrefix(text, "\uFEFF")
-	r := csv.NewReader(&chargedReader{L, strings.NewReader(text)})
-	r.Comma, r.FieldsPerRecord, r.ReuseRecord = csvSeparator(L, "csv.parse", options, mostIn(text)), -1, true
-	engine.Reserve(L, 4*len(text)+80*strings.Count(text, string(r.Comma))) // what the reader takes if all is one row
-
-	rows := luavalue.NewArray(L, 0)
-	L.Push(rows) // where the account finds it
-	var names []string
-	for {
-		fields, err := r.Read()
-		if wrong, ok := errors.AsType[*csv.ParseError](err); ok {
-			return refuse("line %d: %v", wrong.StartLine, wrong.Err)
-		}
-		if errors.Is(err, io.EOF) {
-			return engine.Return(L, rows)
-		}
-		if err != nil {
-			L.RaiseError("csv.parse: %v", err)
-		}
-		own(L, fields)
-		line, _ := r.FieldPos(0)
-		switch {
-		case options.RawGetString("header") == lua.LFalse:
-			row := luavalue.NewArray(L, len(fields))
-			for _, v := range fields {
-				row.Append(lua.LString(v))
-			}
-			rows.Append(row)
-		case names == nil:
-			names = slices.Clone(fields)
-		case len(fields) != len(names):
-			return refuse("the first row has %d fields, and line %d has %d", len(names), line, len(fields))
-		default:
-			row := L.CreateTable(0, len(fields))
-			for i, v := range fields {
-				row.RawSetString(names[i], lua.LString(v))
-			}
-			rows.Append(row)
-		}
-	}
-}
 
 // fromWindows1252 reads what Excel saves as "CSV" without "UTF-8" in Europe and America.
 func fromWindows1252(L *lua.LState, text string) string {
@@ -104,17 +44,6 @@ func own(L *lua.LState, fields []string) {
 	}
 }
 
-// chargedReader reads a text and charges for it on the way.
-type chargedReader struct {
-	L *lua.LState
-	*strings.Reader
-}
-
-func (r *chargedReader) Read(b []byte) (int, error) {
-	engine.Charge(r.L, len(b)/4)
-	return r.Reader.Read(b)
-}
-
 // csvSeparator gives the option separator, or absent.
 func csvSeparator(L *lua.LState, function string, options *lua.LTable, absent rune) rune {
 	v := options.RawGetString("separator")
@@ -126,21 +55,14 @@ func csvSeparator(L *lua.LState, function string, options *lua.LTable, absent ru
 	if size != len(s) || size == 0 {
 		L.RaiseError("%s: separator must be one character", function)
 	}
+	if !validSeparator(c) {
+		L.RaiseError("%s: %q cannot be a separator", function, s)
+	}
 	return c
 }
 
-// mostIn gives the separator that stands most often in the first row: a comma, a semicolon or a tab.
-func mostIn(text string) rune {
-	count, quoted := [utf8.RuneSelf]int{}, false
-	for i := 0; i < len(text) && (quoted || text[i] != '\n'); i++ {
-		if text[i] == '"' {
-			quoted = !quoted
-		} else if !quoted && text[i] < utf8.RuneSelf {
-			count[text[i]]++
-		}
-	}
-	return slices.MaxFunc([]rune{',', ';', '\t'}, func(a, b rune) int { return count[a] - count[b] })
-}
+// validSeparator reports whether r can separate fields.
+func validSeparator(r rune) bool { return !strings.ContainsRune("\x00\"\r\n\uFFFD", r) }
 
 // csvFormat is format(rows, {columns, separator}). Rows are lists, or tables that have the columns as their keys.
 func csvFormat(L *lua.LState) int {
@@ -180,7 +102,12 @@ func csvFormat(L *lua.LState) int {
 		write(csvRow(L, row, columns, what))
 	}
 	w.Flush()
-	return engine.Return(L, out.Value())
+	text := out.Value().String()
+	if separatorLineStart.MatchString(text) { // without a real declaration, a reader would take the first row for one
+		engine.Reserve(L, len(text))
+		text = "sep=" + string(w.Comma) + "\n" + text
+	}
+	return engine.Return(L, lua.LString(text))
 }
 
 // csvRow gives the texts of a row: those of a list, or where there are columns, of the fields with these names.

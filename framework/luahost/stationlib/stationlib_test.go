@@ -13,8 +13,8 @@ func TestTimesKeepTheirMilliSeconds(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		at := time.UnixMilli(rapid.Int64Range(-62167219200_000, 253402300799_999).Draw(t, "milliseconds"))
 		text := at.UTC().Format(form)
-		read, ok := parseTime(text, time.UTC)
-		if back, in := timeOf(Seconds(read)); !ok || !in || back.UTC().Format(form) != text {
+		read, err := parseTime(text, time.UTC)
+		if back, in := timeOf(Seconds(read)); err != nil || !in || back.UTC().Format(form) != text {
 			t.Fatalf("%s comes back as %v", text, back)
 		}
 	})

@@ -1,9 +1,7 @@
 package stationlib
 
 import (
-	"cmp"
 	"math"
-	"regexp"
 	"slices"
 	"time"
 	_ "time/tzdata" // zones, for machines that have none
@@ -15,7 +13,6 @@ import (
 	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/luahost/engine"
 	"github.com/dbbasic/station/framework/luahost/luavalue"
-	"github.com/dbbasic/station/framework/rfc3339"
 )
 
 // Seconds gives a time as scripts have it: seconds since 1970, to the microsecond.
@@ -31,11 +28,12 @@ func timeISO(L *lua.LState) int {
 	return engine.Return(L, lua.LString(timeArg(L).UTC().Format("2006-01-02T15:04:05.000Z")))
 }
 
-// timeArg gives the first argument as a time, now without one.
+// timeArg returns the first argument as a time, or the current time if there are no arguments.
 func timeArg(L *lua.LState) time.Time {
-	if L.Get(1) == lua.LNil {
+	if L.GetTop() == 0 {
 		return of(L).now()
 	}
+	engine.RejectNil(L, 1, "a time such as time.now()")
 	t, ok := timeOf(engine.Float(L, 1))
 	if !ok {
 		L.ArgError(1, "the time is outside the years 0 to 9999")
@@ -150,56 +148,12 @@ func clocksShow(wall time.Time, zone *time.Location) time.Time {
 	return first
 }
 
-// layouts are those of RFC 3339, mails and HTTP, RFC 850, C's asctime and JavaScript, without their zones.
-var layouts = []string{
-	time.DateOnly, "2006-01-02T15:04:05", time.DateTime, "2006-01-02T15:04", "2006-01-02 15:04",
-	"Mon, 2 Jan 2006 15:04:05", "Mon, 2 Jan 2006 15:04", "2 Jan 2006 15:04:05", "2 Jan 2006 15:04",
-	"Monday, 02-Jan-06 15:04:05", time.ANSIC, "Mon Jan 2 2006 15:04:05",
-}
-
-var (
-	// zoned is a time with the name of its zone, or its offset. Behind that may stand more names, a comment and, as date
-	// writes it, the year.
-	zoned = regexp.MustCompile(`^(.+:\d\d(?:\.\d+)?) ?` +
-		`(?:([A-Z]{1,3})|(?:GMT|UTC)?([+-](?:[01]\d|2[0-3])):?([0-5]\d)?(?: [A-Z]{3,5})?)(?: \(.*\))?( \d{4})?$`)
-
-	// zoneNames are those that RFC 5322 knows.
-	zoneNames = map[string]string{
-		"Z": "0h", "UT": "0h", "UTC": "0h", "GMT": "0h",
-		"EST": "-5h", "EDT": "-4h", "CST": "-6h", "CDT": "-5h", "MST": "-7h", "MDT": "-6h", "PST": "-8h", "PDT": "-7h",
-	}
-)
-
-// parseTime reads a date or a time. If it does not say its zone, it is one of the zone given.
-func parseTime(s string, zone *time.Location) (time.Time, bool) {
-	if t, ok := rfc3339.Parse(s); ok || len(s) > 128 {
-		return t, ok
-	}
-	if part := zoned.FindStringSubmatch(s); part != nil {
-		offset := zoneNames[part[2]]
-		if part[3] != "" {
-			offset = part[3] + "h" + cmp.Or(part[4], "0") + "m"
-		}
-		d, err := time.ParseDuration(offset)
-		if err != nil {
-			return time.Time{}, false
-		}
-		s, zone = part[1]+part[5], time.FixedZone("", int(d.Seconds()))
-	}
-	for _, layout := range layouts {
-		if wall, err := time.Parse(layout, s); err == nil {
-			t := clocksShow(wall, zone)
-			return t, inRange(t)
-		}
-	}
-	return time.Time{}, false
-}
-
 func timeParse(L *lua.LState) int {
 	s, zone := engine.String(L, 1), zoneOf(L, "time.parse", L.Get(2))
 	engine.Charge(L, 64+len(s)/16)
-	if t, ok := parseTime(s, zone); ok {
-		return engine.Return(L, lua.LNumber(Seconds(t)))
+	t, err := parseTime(s, zone)
+	if err != nil {
+		return engine.Nothing(L, "time.parse", "'"+host.Clip(s, 64)+"' "+err.Error())
 	}
-	return engine.Nothing(L, "time.parse", "'"+host.Clip(s, 64)+"' is no time like 2006-01-02T15:04:05Z or 2006-01-02")
+	return engine.Return(L, lua.LNumber(Seconds(t)))
 }
