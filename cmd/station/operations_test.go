@@ -43,7 +43,7 @@ function POST(request, call)
     return names, 201
   end
   log.info("adding", { by = tonumber(request.by), deep = { 1, "x" } })
-  return { count = state.incr("count", tonumber(request.by)) }
+  return { count = state.incr("count", tonumber(request.by) or 1) }
 end
 function PUT(request, call)
   return call.body, 200, { ["Content-Type"] = "text/x-" .. #call.body }

@@ -187,7 +187,8 @@ func (p *pager) cursor() (place, error) {
 		return place{}, badCursor(p.q.Cursor)
 	}
 	i, there := p.v.find(name)
-	if r := p.v.removed; r != nil && r.name.Compare(name) == 0 && at > r.end {
+	r := p.v.removed
+	if r != nil && r.name.Compare(name) == 0 && at > r.end {
 		i, there = p.v.find(r.next)
 		at += logHeaderSize - r.end
 	}

@@ -212,10 +212,10 @@ func (v *logView) open(i int) (*logFile, error) {
 		return nil, errGone
 	}
 	v.opened = i + 1
-	if f := v.held[i]; f != nil {
+	if v.held[i] != nil {
+		v.files[i] = v.held[i]
 		delete(v.held, i)
-		v.files[i] = f
-		return f, nil
+		return v.files[i], nil
 	}
 	f, size, err := v.s.openWhole(path, vfs.Read)
 	if errors.Is(err, fs.ErrNotExist) {

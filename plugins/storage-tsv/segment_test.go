@@ -132,7 +132,8 @@ func TestOptions(t *testing.T) {
 	}
 	for _, c := range []struct{ name, value, allowed string }{
 		{"fsync", "sometimes", "always, interval or never"}, {"fsync", "", "always, interval or never"}, {"log_retention", "soon", "30d"}, {"log_retention", "", "30d"},
-		{"log_retention", "-1h", "30d"}, {"log_retention", "d", "30d"}, {"log_retention", "200000d", "30d"}, {"colour", "red", "fsync, log_retention and max_log_size"},
+		{"log_retention", "-1h", "30d"}, {"log_retention", "d", "30d"}, {"log_retention", "200000d", "30d"},
+		{"colour", "red", "fsync, log_retention and max_log_size"},
 		{"max_log_size", "100", "from 65536"}, {"max_log_size", "0", "from 65536"},
 	} {
 		config := newFolder(t).config

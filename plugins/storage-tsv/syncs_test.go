@@ -254,7 +254,7 @@ func syncWorkloads(t *testing.T) []workload {
 		return rnd.Uint64N(8), [...]fate{lost, lost, mixed, killed}[rnd.IntN(4)], 1 + rnd.IntN(500)
 	}, func(t testing.TB, seed uint64, f fate, at int) { crashRun(t, seed, at, f, nil) })
 	trims := crashes("TestCrashWhileTrimming", 900, func(i int) (uint64, fate, int) {
-		return uint64(i), [...]fate{lost, mixed, mixed}[i%3], 30 + i/3
+		return uint64(i), [...]fate{lost, mixed, mixed}[i%3], 1 + rnd.IntN(400)
 	}, func(t testing.TB, seed uint64, f fate, at int) { trimCrash(t, seed, f, at) })
 	return append(list, imports, everywhere, trims)
 }
