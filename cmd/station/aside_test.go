@@ -10,7 +10,7 @@ import (
 )
 
 // TestAside sees and makes changes that were set aside, by way of another station. They are kept as
-// an export has them.
+// an export has them. A file that only one station has, as in a data folder of an earlier version, is replicated.
 func TestAside(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, 2)
@@ -34,7 +34,15 @@ func TestAside(t *testing.T) {
 		}
 		return out
 	}
-	run(fmt.Sprintf("station export %s %s.tar", object, change))
+	create := func(change string) {
+		t.Helper()
+		run(fmt.Sprintf("station export %s export && mv export %s.tar", object, change))
+		until(t, "the other station stores the conflict", func() bool {
+			_, err := os.Stat(filepath.Join(other.dir, "data", "cluster", "aside", change+".tar"))
+			return err == nil
+		})
+	}
+	create(change)
 	if after := c.post(0, object).count; after != before+1 {
 		t.Fatalf("%s counts %d after %d", object, after, before)
 	}
@@ -55,10 +63,14 @@ func TestAside(t *testing.T) {
 	if a := c.ask(http.MethodGet, other, "/cluster/aside?change="+change, ""); a.status != http.StatusNotFound {
 		t.Errorf("what was applied can still be shown: %d %s", a.status, a.body)
 	}
-	run(fmt.Sprintf("station export %s %s.tar", object, change))
-	run("station aside discard --yes " + change)
-	if files, err := os.ReadDir(folder); err != nil || len(files) > 0 {
-		t.Errorf("what was discarded is still there: %v, %v", files, err)
+	second := object + ".station9.1-4"
+	create(second)
+	run("station aside discard --yes " + second)
+	for _, m := range c.all {
+		until(t, m.id+" deletes the resolved conflicts", func() bool {
+			files, err := filepath.Glob(filepath.Join(m.dir, "data", "cluster", "aside", "*.tar"))
+			return err == nil && len(files) == 0
+		})
 	}
 	if out := run("station logs " + object); !strings.Contains(out, change) {
 		t.Errorf("the log of %s does not name what was applied: %s", object, out)

@@ -101,6 +101,12 @@ func forgetChanges(t *testing.T, c *members) {
 		return strings.Contains(out, "\t"+object+"\t")
 	})
 	c.awaitEqual(t, object)
+	for _, m := range c.all {
+		until(t, m.id+" stores the conflict", func() bool {
+			files, err := filepath.Glob(filepath.Join(m.dir, "data", "cluster", "aside", object+".*.tar"))
+			return err == nil && len(files) > 0
+		})
+	}
 	if log := c.station(t, &station{home.running, t}, "logs "+object); !strings.Contains(log, "changes that only one station had were set aside") {
 		t.Errorf("the log of the object has no word of %s: %s", out, log)
 	}

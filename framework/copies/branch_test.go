@@ -12,7 +12,7 @@ import (
 // TestLongNames: the longest ids of an object and of a cluster's station fit into the name of a file.
 func TestLongNames(t *testing.T) {
 	b := Branch{id.Object(strings.Repeat("o", id.MaxLength)), id.Station(strings.Repeat("s", 64)), line.Place{Position: math.MaxUint64, Run: math.MaxUint64}}
-	if n := len(b.Name() + draftFile); n > 255 {
+	if n := len(b.Name() + pendingFile); n > 255 {
 		t.Errorf("the name has %d bytes", n)
 	}
 	if got, ok := parseBranch(b.Name()); !ok || got != b {

@@ -2,6 +2,6 @@ package copies
 
 // What the tests lose the answers of: offers of branches, and the questions of copies that catch up.
 const (
-	BranchPath = branchPath
+	BranchPath = offerPath
 	PartPath   = partPath
 )

@@ -69,7 +69,7 @@ type Aside struct {
 	ID     string // in the object's log too
 	Object id.Object
 	From   id.Station // that had made them
-	At     id.Station // that keeps them: the object's home when From came back
+	At     id.Station // one of the stations that store the conflict, preferably the object's home
 }
 
 // AsideChange is an Aside with what was changed. The log entries are in the object's log already.

@@ -72,7 +72,6 @@ func (w *world) double(s step, number time.Duration) {
 		at.start()
 	} else {
 		c.machine.crash()
-		w.judge.asideOf(c.machine)
 		w.judge.forgot(w, nil)
 	}
 	time.Sleep(4 * time.Second) // until others talk to the machine that is left

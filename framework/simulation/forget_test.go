@@ -50,9 +50,9 @@ func (s *station) keep() {
 
 // back replaces a station's folder by another one.
 func (s *station) back(b backup) {
-	s.judge.asideOf(s)
 	s.disk = b.disk.Copy()
 	s.put(b)
+	s.judge.rewind(s, s.peek())
 }
 
 // put has the station's folder hold the files of a backup.
@@ -110,6 +110,7 @@ func (w *world) forget(s step, number time.Duration) {
 			}
 			w.say("%s forgets %d updates", at.name, updates)
 			at.disk.Forget(updates)
+			w.judge.rewind(at, at.peek())
 		}
 		w.judge.forgot(w, nil)
 		long := s.long

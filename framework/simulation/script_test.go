@@ -35,7 +35,7 @@ func (program) Call(ctx context.Context, o luahost.Object, r luahost.Request) (h
 	}
 	var c change
 	err := json.Unmarshal(r.Call.Body, &c)
-	for _, key := range c.Set {
+	for _, key := range append(c.Set, writeKey(c.Call)) {
 		if err == nil {
 			err = o.Set(key, fmt.Append(nil, c.Call))
 		}

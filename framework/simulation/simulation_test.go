@@ -12,7 +12,7 @@ import (
 )
 
 var (
-	histories = tests.Count("histories", 10, usual, "how many histories the simulation runs")
+	histories = tests.Count("histories", int(kinds), usual, "how many histories the simulation runs")
 	first     = flag.Int64("seed", 0, "the seed of the first history; with -histories 1 its story is told")
 )
 
@@ -44,6 +44,7 @@ func TestPlantedFaults(t *testing.T) {
 	for _, fault := range []string{plantGap, plantAsk, plantShort, plantDrop} {
 		t.Run(fault, func(t *testing.T) { noticed(t, fault, 0, 1) })
 	}
+	t.Run(plantAlone, func(t *testing.T) { noticed(t, plantAlone, int64(conflicts), int64(kinds)) })
 	for _, k := range []kind{forgetful, restored, powerless, cloned} {
 		t.Run(fmt.Sprint(plantRuns, ", ", k), func(t *testing.T) { noticed(t, plantRuns, int64(k), int64(kinds)) })
 	}

@@ -20,7 +20,7 @@ export function Aside({ all }) {
     <p class="quiet">While these stations could not reach each other, others changed the same values. The objects have the values of the others.</p>
     <table class="list">
       <thead>
-        <tr><th>Object</th><th>Made on</th><th class="wide">Kept on</th><th><span class="hidden">Actions</span></th></tr>
+        <tr><th>Object</th><th class="wide">Made on</th><th><span class="hidden">Actions</span></th></tr>
       </thead>
       <tbody>${changes.map(c => html`<${Change} key=${c.change_id} c=${c} done=${again} />`)}</tbody>
     </table>
@@ -51,8 +51,7 @@ function Change({ c, done }) {
   };
   return html`<tr>
       <th scope="row"><a href=${pageOf.object(c.object_id, 'state')}>${c.object_id}</a></th>
-      <td>${c.from_station}</td>
-      <td class="wide">${c.station_id}</td>
+      <td class="wide">${c.from_station}</td>
       <td class="act">
         <div class="row end">
           <button aria-expanded=${open} onClick=${() => setOpen(!open)}>Show</button>
@@ -61,7 +60,7 @@ function Change({ c, done }) {
         </div>
       </td>
     </tr>
-    ${open && html`<tr><td colspan="4"><${Content} c=${c} /></td></tr>`}`;
+    ${open && html`<tr><td colspan="3"><${Content} c=${c} /></td></tr>`}`;
 }
 
 function Content({ c }) {
