@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/line"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -94,6 +96,7 @@ func (c *Copies) survey(ctx context.Context) map[id.Station]inventory {
 
 // maintainBranches settles pending branches and syncs conflicts after each call of wakeBranches, until Run ends.
 func (c *Copies) maintainBranches() {
+	damaged := map[host.Aside]bool{}
 	for {
 		select {
 		case <-c.ctx.Done():
@@ -106,7 +109,7 @@ func (c *Copies) maintainBranches() {
 				c.Log.Debug("a branch is still pending", "branch", b.Name(), "error", err)
 			}
 		}
-		err := c.syncConflicts(c.ctx)
+		err := c.syncConflicts(c.ctx, damaged)
 		if err != nil {
 			c.Log.Debug("conflicts are not in sync yet", "error", err)
 		}
@@ -120,8 +123,9 @@ func (c *Copies) wakeBranches() {
 	}
 }
 
-// syncConflicts copies the conflicts and tombstones that this station lacks from the active stations.
-func (c *Copies) syncConflicts(ctx context.Context) error {
+// syncConflicts copies the conflicts and tombstones that this station lacks from the active stations. It adds the files
+// that turn out to be damaged to the given set, and does not download them again.
+func (c *Copies) syncConflicts(ctx context.Context, damaged map[host.Aside]bool) error {
 	inventories := c.survey(ctx)
 	own := inventories[c.Station]
 	delete(inventories, c.Station)
@@ -130,9 +134,15 @@ func (c *Copies) syncConflicts(ctx context.Context) error {
 	for _, station := range slices.Sorted(maps.Keys(inventories)) {
 		inv := inventories[station]
 		for _, b := range inv.Conflicts {
-			if !known[b] {
-				failures = append(failures, c.copyConflict(ctx, station, b))
+			if known[b] || damaged[b.conflict(station)] {
+				continue
 			}
+			err := c.copyConflict(ctx, station, b)
+			if errs.Is(err, errs.Corrupt) || errs.Is(err, errs.Invalid) {
+				c.Log.Warn("a conflict is damaged and cannot be replicated", "conflict", b.Name(), "station", station, "error", err)
+				damaged[b.conflict(station)] = true
+			}
+			failures = append(failures, err)
 		}
 		failures = append(failures, c.copyTombstones(ctx, inv))
 	}
