@@ -13,7 +13,7 @@ import (
 const maxFetches = 64
 
 // Fetch implements luahost.Object.
-func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request, sideEffects bool) (response outgoing.Response, err error) {
+func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response outgoing.Response, err error) {
 	began, seen, sent := time.Now(), tx.o.latest, false
 	if tx.aside != nil {
 		seen = tx.aside.seen
@@ -30,7 +30,7 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request, sideEffec
 		response, sent = tx.o.send(ctx, r)
 		err = tx.o.d.trial.over()
 	})
-	if sent && sideEffects {
+	if sent && r.SideEffects {
 		tx.reached, tx.external = true, true
 	}
 	tx.task.excludeWait(began)

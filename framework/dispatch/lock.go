@@ -49,6 +49,18 @@ func (tx *transaction) detachIfLocked() error {
 	return tx.detach(detachment{waits: true, must: true})
 }
 
+// writes reports whether the finished call has to wait for the write lock. Log entries count as changes once the script
+// reads its log, but a read that logs does not wait for another call's request.
+func (tx *transaction) writes() bool {
+	if !tx.changes() {
+		return false
+	}
+	o := tx.o
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lock == nil || !o.lock.sideEffects || len(tx.touched.list)+len(tx.files.list) > 0
+}
+
 // wantsLock reports whether the call takes the write lock when it detaches: it must not be rerun, or has been already.
 func (tx *transaction) wantsLock() bool {
 	return tx.locked || tx.reached || tx.task.runs > 0 && tx.task.writer

@@ -20,6 +20,7 @@ import (
 const checkout = `
 function GET(request)
   if request.how == "log" then log.query{} error("logged") end
+  log.info("read")
   return { count = state.get("count", 0) }
 end
 function PUT() state.incr("count", 100) end
@@ -191,13 +192,14 @@ func TestDeleteAndMoveWaitForTheLock(t *testing.T) {
 	}
 }
 
-// Log entries count as changes once a script reads its log, but those that the station writes do not abort the holder.
-func TestFailedReadDoesNotAbortTheLockHolder(t *testing.T) {
+// Log entries count as changes once a script reads its log, but they neither wait for the holder nor abort it.
+func TestLoggingReadsContinue(t *testing.T) {
 	withCheckout(t, func(t *testing.T, s *station, p *partner) {
 		call := s.start("shop", "POST")
 		p.wantRequests(t, "order 1")
 		_, err := s.call("shop", "GET", how("log"))
 		wantKind(t, err, errs.Script)
+		s.must(t, "shop", "GET")
 		p.answer <- "ok"
 		succeed(t, call)
 		p.wantRequests(t)

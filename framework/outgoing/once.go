@@ -17,14 +17,14 @@ func isSafe(method string) bool { return method == http.MethodGet || method == h
 // resendCheck is the context key of a func() error that fails if the request has already been written.
 type resendCheck struct{}
 
-// roundTrip sends one request. Unless its method is GET or HEAD, the request is written at most once.
+// roundTrip sends one request. If once is set, the request is written at most once.
 //
 // http.Transport has no option to disable its retries, and clearing GetBody does not stop those of a request without a body.
 // It retries in two loops, and each needs its own hook:
 //   - The outer loop calls Transport.Proxy before each attempt and stops if that fails. See refuseResend.
 //   - The HTTP/2 loop calls GotConn before each attempt and checks the context before it writes the headers.
-func (c *Client) roundTrip(request *http.Request) (*http.Response, error) {
-	if isSafe(request.Method) {
+func (c *Client) roundTrip(request *http.Request, once bool) (*http.Response, error) {
+	if !once {
 		return c.http.RoundTrip(request)
 	}
 	ctx, cancel := context.WithCancelCause(request.Context()) // Do releases it by canceling the parent

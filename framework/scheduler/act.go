@@ -117,7 +117,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 			sleep(ctx, jobs.Wait(min(j.Killed, 4)))
 		}
 	}
-	if !s.Here(object) {
+	if started.IsZero() && !s.Here(object) { // a move waits for a job that has started
 		return away
 	}
 	now := s.runs.begin(object, &j, id.NewRequest(), false)

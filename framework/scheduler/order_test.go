@@ -261,3 +261,39 @@ func TestSendIsRecordedAfterALongLock(t *testing.T) {
 		server.wantRequests(t, "1", "lock")
 	})
 }
+
+// A job that schedules itself again does not undo its replacement or cancellation.
+func TestReplacedJobCannotRescheduleItself(t *testing.T) {
+	const source = `
+		function start(n) schedule.after(0, "sync", { n = n }, { name = "sync" }) end
+		function sync(job)
+		  http.fetch{ url = "https://a.example" }
+		  trace(job.n)
+		  schedule.after(3600, "sync", job, { name = "sync" })
+		end`
+	withServer(t, source, func(t *testing.T, a acting, _ *slowServer) {
+		a.call("POST")
+		time.Sleep(300 * time.Millisecond)
+		a.call("POST")
+		time.Sleep(time.Second)
+		a.call("DELETE")
+		time.Sleep(2 * time.Hour)
+		a.wantTrace(t, "1;2;")
+	})
+}
+
+// A shutdown lets a request finish, so that it is not sent again after the restart. A move waits for it too.
+func TestShutdownLetsASendFinish(t *testing.T) {
+	withServer(t, namedJobs["send"], func(t *testing.T, a acting, _ *slowServer) {
+		a.call("POST")
+		time.Sleep(300 * time.Millisecond)
+		if !a.scheduler.Finishing("a") {
+			t.Error("a move would not wait for the request")
+		}
+		a.stop()
+		a.wantTrace(t, "1;")
+		if due, err := a.DueJobs(t.Context(), "a"); len(due) > 0 || err != nil || a.scheduler.Finishing("a") {
+			t.Errorf("jobs are left: %v, %v", due, err)
+		}
+	})
+}

@@ -109,6 +109,17 @@ func (s *Scheduler) Runs(object id.Object) (running, ended []host.JobRun) {
 	return running, ended
 }
 
+// finishTime is how long after its start a running job delays a move of its object.
+const finishTime = 10 * time.Second
+
+// Finishing reports whether a job of the object is running that a move should wait for. Otherwise the next home would
+// repeat the job, or start a newer one with its name.
+func (s *Scheduler) Finishing(object id.Object) bool {
+	s.runs.mu.Lock()
+	defer s.runs.mu.Unlock()
+	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return time.Since(one.Began) < finishTime })
+}
+
 // Sends reports whether something is just being sent for a job.
 func (s *Scheduler) Sends(object id.Object, j jobs.Job) bool {
 	s.runs.mu.Lock()

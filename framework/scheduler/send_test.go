@@ -77,10 +77,11 @@ function GET() return tostring(state.get("worked")) end`
 // acting is an object that acts by itself, with what it sends through.
 type acting struct {
 	*dispatch.Dispatcher
-	source dispatch.Source
-	store  disk
-	call   func(method string) string
-	stop   func() // ends the scheduler
+	source    dispatch.Source
+	store     disk
+	scheduler *scheduler.Scheduler
+	call      func(method string) string
+	stop      func() // ends the scheduler
 }
 
 func act(t *testing.T, source string, sender scheduler.Sender) acting {
@@ -106,14 +107,14 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.Run(ctx, scheduler.Options{Dispatch: d, Store: store, Here: func(id.Object) bool { return true }, Outgoing: sender, Notes: filepath.Join(t.TempDir(), "notes"), Log: log})
+		s.Run(ctx, scheduler.Options{Dispatch: d, Store: store, Here: func(id.Object) bool { return true }, Outgoing: sender, Notes: filepath.Join(t.TempDir(), "notes"), Log: log, Grace: time.Second})
 	}()
 	stop := func() {
 		cancel()
 		<-ended
 	}
 	t.Cleanup(stop)
-	return acting{d, served, store, func(method string) string {
+	return acting{d, served, store, s, func(method string) string {
 		r, err := d.Invoke(context.Background(), host.Call{Object: "a", Method: method})
 		if err != nil {
 			t.Fatal(err)
