@@ -48,7 +48,11 @@ func TestSentOnce(t *testing.T) {
 			t.Errorf("the request arrived %d times: %+v", arrived, got)
 		}
 	})
-	got, arrived := send(t, Request{Method: "GET"})
+	got, arrived := send(t, Request{Method: "GET", SideEffects: true})
+	if arrived != 1 || got.Error == "" {
+		t.Errorf("a GET with side effects arrived %d times: %+v", arrived, got)
+	}
+	got, arrived = send(t, Request{Method: "GET"})
 	if arrived != 2 || got.Status != http.StatusOK {
 		t.Errorf("a GET is still retried, but it arrived %d times: %+v", arrived, got)
 	}

@@ -165,7 +165,7 @@ func TestExportWhileTrimming(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer export.Close()
+	t.Cleanup(func() { _ = export.Close() })
 	source.add(500)
 	source.carry(false)
 	archive, err := io.ReadAll(export)
