@@ -74,7 +74,7 @@ func (x *exchange) takeBody(c *host.Call) error {
 // unpackBody has a body that is packed read unpacked. All of it counts towards MaxBody then, files
 // of a form too: a few bytes may unpack to a thousand times as many.
 func (x *exchange) unpackBody() error {
-	switch strings.ToLower(x.r.Header.Get("Content-Encoding")) {
+	switch strings.ToLower(x.contentEncoding()) {
 	case "gzip", "x-gzip":
 		compressed := http.MaxBytesReader(nil, x.r.Body, 2*x.maxBody()) // endless empty blocks would never reach the other limit
 		x.r.Body, x.r.ContentLength, x.packed = &gzipBody{ReadCloser: compressed}, -1, true
@@ -99,10 +99,13 @@ func (b *gzipBody) Read(p []byte) (n int, err error) {
 	return b.unpacked.Read(p)
 }
 
+// contentEncoding returns the whole Content-Encoding header, which may span several lines.
+func (x *exchange) contentEncoding() string { return strings.Join(x.r.Header["Content-Encoding"], ", ") }
+
 // plainBody refuses a body that is packed. Some senders take the header for one of a
 // charset.
 func (x *exchange) plainBody() error {
-	switch enc := x.r.Header.Get("Content-Encoding"); strings.ToLower(enc) {
+	switch enc := x.contentEncoding(); strings.ToLower(enc) {
 	case "", "identity", "utf-8", "utf8":
 		return nil
 	default:

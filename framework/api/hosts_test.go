@@ -4,10 +4,12 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
+	"net/url"
 	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/sdk/errs"
 )
 
 // TestSiteHasOnlyItsOwnNames checks that a visitor cannot avoid a proxy's rule for a host name by using another name for the site.
@@ -99,5 +101,35 @@ func TestForwardedProto(t *testing.T) {
 		if _, secure := x.findClient(); secure != c.want {
 			t.Errorf("%q for %q: secure is %v, want %v", c.proto, c.forwardedFor, secure, c.want)
 		}
+	}
+}
+
+func TestForwardedForSpellings(t *testing.T) {
+	for forwardedFor, want := range map[string]string{"[2001:db8::1]": "2001:db8::1", "198.51.100.1,": "198.51.100.1"} {
+		x := exchange{listener: &listener{}, r: &http.Request{RemoteAddr: "127.0.0.1:9", Header: http.Header{"X-Forwarded-For": {forwardedFor}}}}
+		if client, _ := x.findClient(); client.String() != want {
+			t.Errorf("the client of %q is %s, want %s", forwardedFor, client, want)
+		}
+	}
+}
+
+// An escaped slash stays escaped, whatever other byte the path contains.
+func TestEscapedSlashSurvivesUnescapedBytes(t *testing.T) {
+	for c := range 256 {
+		u, err := url.ParseRequestURI("/a%2Fb" + string([]byte{byte(c)}))
+		if err != nil { // such a request is rejected
+			continue
+		}
+		u.RawPath = completeEscaping(u.RawPath)
+		if path := u.EscapedPath(); !strings.HasPrefix(path, "/a%2Fb") {
+			t.Errorf("with the byte %#x the path is %q", c, path)
+		}
+	}
+}
+
+func TestRepeatedContentEncodingIsRejected(t *testing.T) {
+	x := exchange{r: &http.Request{Header: http.Header{"Content-Encoding": {"identity", "gzip"}}}}
+	if err := x.unpackBody(); !errs.Is(err, errs.Unsupported) {
+		t.Errorf("got %v, want a 415", err)
 	}
 }

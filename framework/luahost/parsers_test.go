@@ -75,6 +75,7 @@ func TestCSVSeparator(t *testing.T) {
 		{`"Tea;2,50\nMilk;1,20;new", { header = false }`, ambiguous},
 		{`"Prices\nTea;2,50", { header = false }`, ambiguous},
 		{`"Prices\nTea;2"`, ambiguous},
+		{`"1,5;2,5\n3,5;4,5;x", { header = false }`, ambiguous},
 		{`"Tea;2,50", { header = false, separator = ";" }`, `[["Tea","2,50"]]`},
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -107,13 +108,16 @@ func (n Names) Path(pattern, path string) string {
 	return strings.Join(segments, "/")
 }
 
-// Unmatched cuts a path that no route matches after its first segment, because the rest has no names to go by.
+// segmentEnd matches a slash or backslash, also if it is escaped once or twice.
+var segmentEnd = regexp.MustCompile(`(?i)[/\\]|%(25)?(2f|5c)`)
+
+// Unmatched cuts an escaped path that no route matches after its first segment, because the rest has no names to go by.
 func Unmatched(path string) string {
-	first, rest, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
-	if rest == "" {
+	parts := segmentEnd.Split(strings.TrimPrefix(path, "/"), 2)
+	if len(parts) < 2 || parts[1] == "" {
 		return path
 	}
-	return "/" + first + "/" + Mask
+	return "/" + parts[0] + "/" + Mask
 }
 
 // JSON masks the members of objects at any depth and keeps all other bytes. It returns nil if text is not valid JSON.

@@ -114,7 +114,9 @@ func TestPath(t *testing.T) {
 }
 
 func TestUnmatched(t *testing.T) {
-	for path, want := range map[string]string{"": "", "/": "/", "/a": "/a", "/a/": "/a/", "/a/b/c": "/a/…", "//a/b": "//…"} {
+	for path, want := range map[string]string{
+		"": "", "/": "/", "/a": "/a", "/a/": "/a/", "/a/b/c": "/a/…", "//a/b": "//…", "/a%2Fb": "/a/…", "/a%255cb/c": "/a/…",
+	} {
 		got := Unmatched(path)
 		if got != want {
 			t.Errorf("Unmatched(%q) = %q, want %q", path, got, want)

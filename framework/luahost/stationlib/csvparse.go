@@ -333,11 +333,12 @@ func detectSeparator(s csvScanner) (rune, error) {
 	if len(candidates) == 0 {
 		return 0, ambiguous
 	}
-	// Of several that occur in every row, the most frequent wins if it alone splits all rows evenly.
+	// Of several that occur in every row, the most frequent wins if it alone splits all rows evenly. A comma never
+	// does, because decimal commas are just as regular.
 	slices.SortFunc(candidates, func(a, b separatorUse) int { return b.first - a.first })
 	best := candidates[0]
 	for _, other := range candidates[1:] {
-		if best.uneven || !other.uneven || other.first == best.first {
+		if best.uneven || !other.uneven || other.first == best.first || best.separator == ',' {
 			return 0, ambiguous
 		}
 	}
