@@ -100,7 +100,9 @@ func (b *gzipBody) Read(p []byte) (n int, err error) {
 }
 
 // contentEncoding returns the whole Content-Encoding header, which may span several lines.
-func (x *exchange) contentEncoding() string { return strings.Join(x.r.Header["Content-Encoding"], ", ") }
+func (x *exchange) contentEncoding() string {
+	return strings.Join(x.r.Header["Content-Encoding"], ", ")
+}
 
 // plainBody refuses a body that is packed. Some senders take the header for one of a
 // charset.

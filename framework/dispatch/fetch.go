@@ -18,6 +18,7 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 	if tx.aside != nil {
 		seen = tx.aside.seen
 	}
+	tx.locked = tx.locked || tx.reached // after a nested change, the lock lets reads continue during any request
 	job, locks := tx.task.call.Job, tx.wantsLock()
 	late := tx.wait(func() {
 		if job != nil && !locks { // the next job could not start anyway

@@ -63,7 +63,7 @@ func (tx *transaction) writes() bool {
 
 // wantsLock reports whether the call takes the write lock when it detaches: it must not be rerun, or has been already.
 func (tx *transaction) wantsLock() bool {
-	return tx.locked || tx.reached || tx.task.runs > 0 && tx.task.writer
+	return tx.locked || tx.task.runs > 0 && tx.task.writer
 }
 
 // blocks reports whether the write lock keeps a task in the queue. Jobs always write. Other calls start, and wait only

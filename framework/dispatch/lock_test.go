@@ -249,6 +249,8 @@ func TestOutcomeIsUnknownAfterTheRequest(t *testing.T) {
 				p.answer <- "ok"
 				wantKind(t, (<-call).err, errs.Unknown)
 				p.wantRequests(t)
+				s.disk.down.Store(false)
+				s.disk.OnCommit = nil
 				if n := s.mustCount(t, "shop", "GET"); n != 0 {
 					t.Errorf("count = %d, want 0", n)
 				}

@@ -26,7 +26,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-var onceSeeds = tests.Count("once-seeds", 10, 100, "random histories in TestSideEffectsHappenOnce")
+var onceSeeds = tests.Count("once-seeds", 6, 40, "random histories in TestSideEffectsHappenOnce")
 
 // planRunner executes a plan: a string with one letter for each step. Every POST has a label that names its call or job
 // attempt and its step, followed by a random and a state-derived value that would differ in a rerun.

@@ -26,9 +26,7 @@ export function tableOf(folder, keys, state) {
     for (const field of tables.flatMap(Object.keys)) uses.set(field, (uses.get(field) || 0) + 1);
   const columns = [...uses.keys()].filter(field => uses.get(field) >= tables.length / 2).slice(0, mostColumns);
   const cells = key =>
-    columns.length && isTable(state[key])
-      ? columns.map(field => [key, own(state[key], field)])
-      : [[key, state[key]]];
+    columns.length && isTable(state[key]) ? columns.map(field => [key, own(state[key], field)]) : [[key, state[key]]];
   return { columns, rows: keys.map(key => ({ name: key.slice(folder.length) || key, key, cells: cells(key) })) };
 }
 

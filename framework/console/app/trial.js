@@ -85,7 +85,8 @@ export async function repeatForReal(id, call) {
   try {
     return await repeat(false);
   } catch (error) {
-    if (error.code === 'side_effects') return (await sure('Replay it anyway?', call.replay_warning, 'Replay anyway')) ? repeat(true) : null;
+    if (error.code === 'side_effects')
+      return (await sure('Replay it anyway?', call.replay_warning, 'Replay anyway')) ? repeat(true) : null;
     if (error.code !== 'repeated') throw error;
     return (await sure('Repeat it once more?', error.message, 'Repeat again')) ? repeat(true) : null;
   }
