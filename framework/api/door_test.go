@@ -140,6 +140,7 @@ func TestClient(t *testing.T) {
 		{"127.0.0.1:80", []string{"198.51.100.1, unknown"}, "127.0.0.1 true"},
 		{"127.0.0.1:80", []string{"198.51.100.1, "}, "127.0.0.1 true"},
 		{"10.1.2.3:80", []string{"[2001:db8:1:2::9]:80"}, "2001:db8:1:2::9 true"},
+		{"10.1.2.3:80", []string{"[2001:db8:1:2::9]"}, "2001:db8:1:2::9 true"},
 		{"[::ffff:192.0.2.1]:80", nil, "192.0.2.1 false"},
 	} {
 		x := exchange{listener: l, r: &http.Request{RemoteAddr: c.remote, Header: http.Header{"X-Forwarded-For": c.header, "X-Forwarded-Proto": {"http", "HTTPS"}}}}

@@ -104,15 +104,6 @@ func TestForwardedProto(t *testing.T) {
 	}
 }
 
-func TestForwardedForSpellings(t *testing.T) {
-	for forwardedFor, want := range map[string]string{"[2001:db8::1]": "2001:db8::1", "198.51.100.1,": "198.51.100.1"} {
-		x := exchange{listener: &listener{}, r: &http.Request{RemoteAddr: "127.0.0.1:9", Header: http.Header{"X-Forwarded-For": {forwardedFor}}}}
-		if client, _ := x.findClient(); client.String() != want {
-			t.Errorf("the client of %q is %s, want %s", forwardedFor, client, want)
-		}
-	}
-}
-
 // An escaped slash stays escaped, whatever other byte the path contains.
 func TestEscapedSlashSurvivesUnescapedBytes(t *testing.T) {
 	for c := range 256 {
