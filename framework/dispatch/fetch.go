@@ -14,9 +14,12 @@ const maxFetches = 64
 
 // Fetch implements luahost.Object.
 func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response outgoing.Response, err error) {
-	began, seen, sent := time.Now(), tx.o.latest, false
+	began, sent := time.Now(), false
+	var seen *pending
 	if tx.aside != nil {
 		seen = tx.aside.seen
+	} else {
+		seen = tx.o.latest // only the call in the mailbox may read this
 	}
 	tx.locked = tx.locked || tx.reached // after a nested change, the lock lets reads continue during any request
 	job, locks := tx.task.call.Job, tx.wantsLock()
