@@ -26,7 +26,7 @@ linters:
     forbidigo:
       forbid:
         - pattern: ^L\.(Check|Opt)(Int|Int64|Number|String)$
-          msg: the library converts texts and numbers as Go does; framework/luahost/convert.go does it as Lua
+          msg: the library converts texts and numbers as Go does; framework/luahost/internal/engine/arguments.go does it as Lua
     nolintlint:
       require-explanation: true
       require-specific: true

@@ -18,9 +18,9 @@ import (
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/heap"
 	"github.com/dbbasic/station/sdk/internal/clusterrpc"
-	"github.com/dbbasic/station/sdk/internal/relay"
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 	"github.com/dbbasic/station/sdk/internal/storagerpc"
+	"github.com/dbbasic/station/sdk/internal/transportrpc"
 	"github.com/dbbasic/station/sdk/kernelside"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
@@ -65,7 +65,7 @@ func serve(p plugin.Plugin) error {
 		if err != nil {
 			return err
 		}
-		set[relay.PluginName] = &relay.Plugin{Impl: impl, Listener: ln, Link: link}
+		set[transportrpc.PluginName] = &transportrpc.Plugin{Impl: impl, Listener: ln, Link: link}
 	case cluster.Cluster:
 		set[clusterrpc.PluginName] = &clusterrpc.Plugin{Impl: impl}
 	default:
@@ -76,7 +76,7 @@ func serve(p plugin.Plugin) error {
 	goplugin.Serve(&goplugin.ServeConfig{
 		HandshakeConfig:  kernelside.Handshake,
 		VersionedPlugins: map[int]goplugin.PluginSet{kernelside.ProtocolVersion: set},
-		GRPCServer:       shim.NewServer,
+		GRPCServer:       pluginrpc.NewServer,
 		Logger:           hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: os.Stderr, JSONFormat: true}),
 	})
 	return nil
@@ -145,7 +145,7 @@ func openLink() (*net.UnixConn, error) {
 	if f == nil {
 		return nil, fmt.Errorf("the station passed no link (%s): plugin and station are of different versions", kernelside.LinkEnv)
 	}
-	conn, err := shim.OpenLink(f)
+	conn, err := pluginrpc.OpenLink(f)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", kernelside.LinkEnv, err)
 	}

@@ -16,7 +16,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // awkward is an object with something awkward in every field.
@@ -76,7 +76,7 @@ func (s *station) bytesOf(method, path string, body io.Reader, want int) []byte 
 // TestArchives takes an object from a station on tsv to one on bolt and back, under
 // other names: it is the same everywhere, and goes on.
 func TestArchives(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	work, scripts := workFolder(t)
 	other, _ := workFolder(t)
 	if err := errors.Join(
@@ -209,8 +209,8 @@ func (s *station) importRuns(c *http.Client, object string) bool {
 // TestLargeArchive exports an object with ten large files into an import of the same
 // station. No process holds what passes through it.
 func TestLargeArchive(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t)
+	testenv.Plain(t)
+	testenv.Long(t)
 	work, scripts := workFolder(t)
 	if err := os.WriteFile(filepath.Join(scripts, "large.lua"), []byte("function GET() end"), 0o600); err != nil {
 		t.Fatal(err)

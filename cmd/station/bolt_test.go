@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // exampleProgram builds a plugin of sdk/examples once.
@@ -51,7 +51,7 @@ var boltScripts = []string{"data", "exported", "follow", "logquery", "logs", "ne
 
 // TestScriptsOnBolt runs scripts of TestScripts on the example storage plugin.
 func TestScriptsOnBolt(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	var files []string
 	for _, name := range boltScripts {
 		files = append(files, filepath.Join("testdata/script", name+".txtar"))

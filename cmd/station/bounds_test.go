@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // The object with which the large one is compared.
@@ -26,8 +26,8 @@ const (
 // the same after a restart and after a kill. No answer costs much more where the
 // object is large, and the start does not wait for what it holds.
 func TestBounds(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t)
+	testenv.Plain(t)
+	testenv.Long(t)
 	s := newStore(t)
 	small, large := newObject(s, "small", smallKeys), newObject(s, "large", *boundKeys)
 	small.fill(smallEntries)

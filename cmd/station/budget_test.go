@@ -8,7 +8,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // keeperSource keeps 28 MiB from its first call on, and holds them busily for as
@@ -27,8 +27,8 @@ end
 // them allows: some are refused, which the others do not notice. Once they rest,
 // what they keep is in nobody's way.
 func TestStationMemory(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t)
+	testenv.Plain(t)
+	testenv.Long(t)
 	const keepers = 16
 	work, folder := workFolder(t)
 	name := func(i int) string { return fmt.Sprintf("keeper_%d", i) }

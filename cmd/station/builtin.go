@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/dbbasic/station/cmd/station/cli"
-	"github.com/dbbasic/station/framework/config"
+	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/framework/server/config"
 	clusterraft "github.com/dbbasic/station/plugins/cluster-raft"
 	storagetsv "github.com/dbbasic/station/plugins/storage-tsv"
 	transporthttp "github.com/dbbasic/station/plugins/transport-http"

@@ -7,12 +7,12 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestBundledSites uses each bundled website, and the one that `station new --site` writes, on a phone and by keyboard.
 func TestBundledSites(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	v := newVisitor(t)
 	work, _ := workFolder(t)
 	shell(t, work, "", "station new notes --site")

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var users = flag.Int("users", 1000, "users of the large registry in TestCostAmongMany")
@@ -80,8 +80,8 @@ func (s *station) compareCost(what string, limit float64, ask func(large bool, k
 
 // TestCostAmongMany: a value, and a page of a list, cost as much among many keys as among few.
 func TestCostAmongMany(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t)
+	testenv.Plain(t)
+	testenv.Long(t)
 	_, folder := workFolder(t)
 	s := start(t, t.TempDir(), "--scripts", folder)
 	objects := map[bool]string{false: "users_small", true: "users_large"}

@@ -8,12 +8,12 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestAlertOfCluster: any station says what is wrong with all. If one is gone, people hear of it once, though it was the one that tells.
 func TestAlertOfCluster(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	var mu sync.Mutex
 	var heard []string
 	chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

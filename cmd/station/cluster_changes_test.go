@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestChangesInCluster follows the changes of an object at a station that does not run it: it hears all that happens elsewhere, and
 // where the object is. So does station logs -f.
 func TestChangesInCluster(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	home, asked, next := c.all[0], c.all[1], c.all[2]

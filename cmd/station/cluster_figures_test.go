@@ -9,12 +9,12 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestFiguresOfCluster: any station gives the figures of all, those of a moved object as one, and names whoever does not answer.
 func TestFiguresOfCluster(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	first, second, third := c.all[0], c.all[1], c.all[2]

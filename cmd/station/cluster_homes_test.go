@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var (
@@ -21,7 +21,7 @@ var (
 // TestClusterOfHomes has the objects of three stations change their homes while 16 clients call
 // them. Each part begins with all stations running.
 func TestClusterOfHomes(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := (&members{t: t, client: once(), wires: &wires{}}).grow(t, 3)
 	for _, part := range []struct {

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterImportOfADeletedObject deletes an object and imports it again while a station is away that has it whole. Nothing of what
 // was deleted comes back with that station, and it gets all of the import.
 func TestClusterImportOfADeletedObject(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	for _, part := range []struct {

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterJobsAreSteered: any station lists the jobs of all objects, and has their homes run them. An import waits on all.
 func TestClusterJobsAreSteered(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 2)
 	home, other := c.all[0], c.all[1]

@@ -5,12 +5,12 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterLogLimit checks that replicas trim their logs, and that one catches up after the home has trimmed past its position.
 func TestClusterLogLimit(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Setenv("STATION_MAX_LOG_SIZE", "65536")
 	const source = `function POST()
 		for _ = 1, 10 do log.info(("x"):rep(1000), { call = tostring(state.incr("entries")) }) end

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // ticking writes into its log when it acts.
@@ -50,7 +50,7 @@ func (c *members) ticks(t *testing.T, m *member, object string) (all []tick) {
 // TestScheduleGoesOn kills the home of an object that acts each second, and freezes the next one until others have taken over
 // and it wakes up. Only what ran last there may run again, under the same key.
 func TestScheduleGoesOn(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	object := "ticking"

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // clusterPage is CLUSTER.md: its commands that nobody has run yet.
@@ -159,7 +159,7 @@ func awaitReady(t *testing.T, s *station) {
 // TestClusterPage follows CLUSTER.md: three machines, of which one loses its disk, one is removed
 // and one is lost.
 func TestClusterPage(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	p := openClusterPage(t)
 	one := machine(t)
 	out := p.run(one, "station cluster init")
@@ -246,7 +246,7 @@ var composeCommands = []string{"station init site1", "JOIN_TOKEN=", "docker comp
 // TestClusterCompose runs the stations of the compose file as processes, all at once, with the
 // variables that it sets.
 func TestClusterCompose(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	path, err := binary()
 	if err != nil {

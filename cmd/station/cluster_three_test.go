@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var clusterIncrements = flag.Int("cluster-increments", 300, "increments of TestClusterOfThree, and as many through objects.call")
@@ -21,7 +21,7 @@ var clusterIncrements = flag.Int("cluster-increments", 300, "increments of TestC
 // TestClusterOfThree lets three stations live through much of what happens to a cluster. Each part
 // begins with all of them running.
 func TestClusterOfThree(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	for _, part := range []struct {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var clusterTroubles = flag.Int("cluster-troubles", 2, "troubles of TestClusterInTrouble")
@@ -21,7 +21,7 @@ var clusterTroubles = flag.Int("cluster-troubles", 2, "troubles of TestClusterIn
 // TestClusterInTrouble kills, freezes and restarts stations at random while clients count and save.
 // No count is given twice, none is lost, and in the end all stations have the same sources.
 func TestClusterInTrouble(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 3)
 	var counters []string

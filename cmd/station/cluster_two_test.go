@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterOfTwo loses each of two stations, of which one votes.
 func TestClusterOfTwo(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 2)
 	voter, other := c.all[0], c.all[1]

@@ -9,7 +9,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // saveSource saves a script as somebody else does who uses the API. Source has the fields of the request.
@@ -57,7 +57,7 @@ func TestConsoleFirstObject(t *testing.T) {
 // TestConsoleScriptIsShared: two people change the same script. Whoever has changed nothing sees the new version, and nobody overwrites
 // what he has not seen.
 func TestConsoleScriptIsShared(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function GET() return "one" end`})
 	o := newOperator(t, s.url)
@@ -100,7 +100,7 @@ func TestConsoleScriptIsShared(t *testing.T) {
 
 // TestConsoleWithoutRoom: in a browser that has no room left, the console works, and says that an edit lasts only as long as the page.
 func TestConsoleWithoutRoom(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function GET() return "one" end`})
 	o := newOperator(t, s.url)
@@ -121,7 +121,7 @@ func TestConsoleWithoutRoom(t *testing.T) {
 
 // TestConsoleVersions: a page that a script embeds is changed, and goes back. What others have written is text, whatever it contains.
 func TestConsoleVersions(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, nil)
 	const markup = `<img src=x onerror="document.title='attacked'">`
@@ -168,7 +168,7 @@ func TestConsoleVersions(t *testing.T) {
 
 // TestConsoleErrorsInCode: what the log says of a line stands below it, moves with it, and goes when another version is live.
 func TestConsoleErrorsInCode(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET(request)\n  return 3 * request.cups\nend"})
 	fail := func() { s.bytesOf(http.MethodGet, "/objects/shop", http.NoBody, http.StatusInternalServerError) }

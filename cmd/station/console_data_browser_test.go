@@ -11,7 +11,7 @@ import (
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // setKey changes a key as somebody else does who uses the API.
@@ -31,7 +31,7 @@ func (s *station) hasKey(object, key, value string) {
 
 // TestConsoleStateIsShared: two people change the same value. Neither overwrites what he has not seen, and each can take his change back.
 func TestConsoleStateIsShared(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	s.setKey("shop", "price", "5")
@@ -73,7 +73,7 @@ func TestConsoleStateIsShared(t *testing.T) {
 // TestConsoleStateIsSlow: while a value is being saved, somebody writes another one. Nothing closes it, and Escape does not lose it. No
 // button is pressed in vain.
 func TestConsoleStateIsSlow(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	s.setKey("shop", "name", `"Ada"`)
@@ -118,7 +118,7 @@ func TestConsoleStateIsSlow(t *testing.T) {
 
 // TestConsoleStateIsLarge: of many keys the newest stand on top, and others come as they are asked for. What a key says stays text.
 func TestConsoleStateIsLarge(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function POST()
 		for i = 1, 250 do state.set(string.format("order:%06d", i), { item = "tea", count = i }) end
@@ -171,7 +171,7 @@ func TestConsoleStateIsLarge(t *testing.T) {
 // TestConsoleFiles: a file is uploaded, looked at, replaced and deleted. A page among them is shown as text. An upload that has failed stays
 // in the list.
 func TestConsoleFiles(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	page := filepath.Join(t.TempDir(), "page.html")

@@ -13,7 +13,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // callAll calls objects with GET, whatever they answer.
@@ -29,7 +29,7 @@ func (s *station) callAll(objects ...string) {
 // TestConsoleLeadsToTheLine: somebody who looks at a new station finds something to begin with. Once an object fails, he sees why, and one
 // link leads to the line.
 func TestConsoleLeadsToTheLine(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{
 		"shop":     "object = { description = \"Sells tea\" }\nfunction GET()\n  return { total = 1 + price }\nend",
@@ -55,7 +55,7 @@ func TestConsoleLeadsToTheLine(t *testing.T) {
 
 // TestConsoleFinds: Ctrl-K leads to objects, their parts and the logs, and begins new objects in folders, too.
 func TestConsoleFinds(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop_orders": "object = { description = \"Sells tea\" }\nfunction GET() return 1 end", "news": "function GET() return 1 end"})
 	o := newOperator(t, s.url)
@@ -89,7 +89,7 @@ func TestConsoleFinds(t *testing.T) {
 
 // TestConsoleOnAPhone: the list of objects is a page there.
 func TestConsoleOnAPhone(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := start(t, t.TempDir())
 	o := newOperator(t, s.url)
@@ -108,7 +108,7 @@ func TestConsoleOnAPhone(t *testing.T) {
 // TestConsoleSeesRestart: the page says that the station does not answer, finds back to it by itself, and offers to load the console of the
 // new version.
 func TestConsoleSeesRestart(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	data := t.TempDir()
 	s := start(t, data)

@@ -14,7 +14,7 @@ import (
 	"github.com/chromedp/cdproto/tracing"
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const (
@@ -26,7 +26,7 @@ const (
 // TestConsoleUnderLoad: with 1,000 objects and 10,000 log entries a minute the page stays quick, and costs the station little. It counts
 // processor time, which depends little on what else the machine does.
 func TestConsoleUnderLoad(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	scripts := t.TempDir()
 	for i := range 1000 {
 		folder := filepath.Join(scripts, fmt.Sprintf("area%d", i%20))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // unfold presses Enter on the log entry, or on the line for several, whose level and message are these.
@@ -35,7 +35,7 @@ func (o operator) lines() []string {
 // TestConsoleLogs: what repeats is one line, a value leads to all entries that have it, and whoever reads an entry is not disturbed by
 // new ones. Markup stays text.
 func TestConsoleLogs(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function GET(request)
   for i = 1, 3 do log.warning("the queue is long", { length = i }) end
@@ -96,7 +96,7 @@ end`})
 
 // TestConsoleLogsOverRestart: the log goes on by itself when the station starts again, and has each entry once.
 func TestConsoleLogsOverRestart(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	data := t.TempDir()
 	s := start(t, data)

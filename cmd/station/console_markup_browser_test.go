@@ -8,7 +8,7 @@ import (
 	"github.com/chromedp/cdproto/network"
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // markup is what somebody might write wherever the console shows it to the operator.
@@ -46,7 +46,7 @@ const foreignElements = `(() => {
 // TestConsoleShowsMarkup: whatever scripts and their callers have written stays text on each page of the console. A page without an editor
 // loads below 80 kB.
 func TestConsoleShowsMarkup(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"loud": loud, "broken": "error([[" + markup + "]])"})
 	c := newClient()

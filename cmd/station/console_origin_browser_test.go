@@ -5,12 +5,12 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestConsoleRunsNoObjectCode checks that an object's bytes do not become a document or a script at the console's origin.
 func TestConsoleRunsNoObjectCode(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"avatars": `
 		function GET(request)
@@ -49,7 +49,7 @@ func TestConsoleRunsNoObjectCode(t *testing.T) {
 
 // TestConsoleInheritedNames uses a name that every JavaScript object inherits for an object and for its directory.
 func TestConsoleInheritedNames(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{
 		"constructor":      `function GET() return "Hello" end`,

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestConsoleStationAlone: a station that is alone says how it does, and how it gets others.
 func TestConsoleStationAlone(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	o := newOperator(t, s.url)
@@ -26,7 +26,7 @@ func TestConsoleStationAlone(t *testing.T) {
 
 // TestConsoleStations: the operator of a cluster moves an object there and back, and drains a station.
 func TestConsoleStations(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	c := newCluster(t, 2)
 	shop := c.objectAt(t, c.all[0], "shop")
@@ -62,7 +62,7 @@ func TestConsoleStations(t *testing.T) {
 
 // TestConsoleLostStation: a station was cut off from the others. The operator chooses its values, and removes it once it is gone for good.
 func TestConsoleLostStation(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	canCutOff(t)
 	c := (&members{t: t, client: once(), wires: &wires{}}).grow(t, 3)

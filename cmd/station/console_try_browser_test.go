@@ -7,7 +7,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // post calls an object as a customer's program does.
@@ -65,7 +65,7 @@ func TestConsoleMendsACall(t *testing.T) {
 
 // TestConsoleSendsOnce: neither a key that is held down nor a double click makes a second call, and the button keeps the focus for one.
 func TestConsoleSendsOnce(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function POST()
 		state.incr("orders")
@@ -102,7 +102,7 @@ func TestConsoleSendsOnce(t *testing.T) {
 
 // TestConsoleTries: a try waits for what another server answers, and sends nothing. What the script answers stays text.
 func TestConsoleTries(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `
 		function GET() return "<img src=x onerror=alert(1)>" end
@@ -146,7 +146,7 @@ func TestConsoleTries(t *testing.T) {
 
 // TestConsoleRunsJobs: the operator tries a job that has failed, and lets it run once more.
 func TestConsoleRunsJobs(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `
 		function POST(request) schedule.after(0, "remind", { to = request.to }, { name = "remind " .. request.to, retries = 0 }) end

@@ -10,13 +10,13 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestDev runs a cluster in one terminal, twice in one folder. A file that is saved is one new
 // version on all of its stations, and all end with the process, also if that is killed.
 func TestDev(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	path, err := binary()
 	if err != nil {

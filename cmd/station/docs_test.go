@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // The reference pages.
@@ -187,7 +187,7 @@ func checkCommands(t *testing.T, s *station, work string, all []block) {
 			list := strings.Split(strings.TrimSpace(b.text), "\n")
 			for n, line := range list {
 				out := shell(t, work, s.url, strings.ReplaceAll(line, ":8001", s.url[strings.LastIndexByte(s.url, ':'):]))
-				if strings.Contains(out, `"code":"time_limit"`) && i+1 < len(all) && strings.Contains(all[i+1].text, "steps") && !tests.All() {
+				if strings.Contains(out, `"code":"time_limit"`) && i+1 < len(all) && strings.Contains(all[i+1].text, "steps") && !testenv.All() {
 					t.Logf("%s\nran out of time before it ran out of steps", line)
 					continue // on a busy machine
 				}

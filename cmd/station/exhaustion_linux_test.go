@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const exhaustionScript = `object.access = "public"
@@ -50,7 +50,7 @@ func (s *station) peakGrowth(f func()) int64 {
 
 // TestAnonymousRequestMemory sends the most expensive requests that we know, each to a fresh station with default settings.
 func TestAnonymousRequestMemory(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	const (
 		mib       = 1 << 20
 		jsonType  = "application/json"
@@ -103,7 +103,7 @@ func TestAnonymousRequestMemory(t *testing.T) {
 // TestGreedyClient has one address hold all the downloads, uploads and connections that it can get.
 // Another address and the operator must still be served.
 func TestGreedyClient(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	const (
 		maxConnections = 1000 // below the default, to stay within common descriptor limits
 		batch          = 50

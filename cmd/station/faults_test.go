@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var faultRounds = flag.Int("faults", 1, "how often each fault is committed by each plugin, and the kernel killed")
@@ -40,7 +40,7 @@ var faults = []fault{
 // within 2 s of the death, no call outlasts its deadline, no acknowledged count is
 // lost or given twice, and no process is left.
 func TestFaults(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	for _, kind := range []string{"storage", "transport"} {
 		for _, f := range faults {
@@ -204,7 +204,7 @@ func (b *bench) set(fault string) {
 // a call that hangs, or does not start: no process is left, the next start sweeps
 // what lay in the temporary folder, and nothing that was acknowledged is lost.
 func TestKernelKilledInTrouble(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	for _, kind := range []string{"storage", "transport"} {
 		t.Run(kind, func(t *testing.T) {

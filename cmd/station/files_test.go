@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var fileSize = flag.Int64("file-size", 8<<20, "bytes of the file that TestLargeFile uploads and reads")
@@ -30,7 +30,7 @@ const flatMemory = 48 << 20
 
 // TestLargeFile uploads a file and reads it back. No process holds it meanwhile.
 func TestLargeFile(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	work, scripts := workFolder(t)
 	const source = `
 function POST(request, call) return { hash = files.put("large", call.files.f).hash } end

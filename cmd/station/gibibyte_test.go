@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var eachFile = flag.Int64("each-file", 1600<<10, "bytes of each of the ten files of TestTenFiles")
@@ -26,8 +26,8 @@ const streamMemory = 32 << 20
 // TestTenFiles sends ten files in one form, and again each by itself, and reads all of
 // them, whole and in part. No process holds what passes through it.
 func TestTenFiles(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t)
+	testenv.Plain(t)
+	testenv.Long(t)
 	work, scripts := workFolder(t)
 	const source = `function POST(request, call) for _, f in pairs(call.files) do files.put(f.name, f) end end`
 	for _, name := range []string{"ten_formed", "ten_put"} {

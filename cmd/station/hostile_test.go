@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/dispatch"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var (
@@ -39,8 +39,8 @@ const (
 // time. Each ends in time, with the error of the limit that it broke, and leaves
 // nothing in its state; hello is answered meanwhile, and no process ends.
 func TestHostileStation(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t)
+	testenv.Plain(t)
+	testenv.Long(t)
 	attacks, _ := hostileScripts(t)
 	scripts := drawn(t, attacks)
 	s, before := startAmong(t, scripts)
@@ -90,7 +90,7 @@ func TestHostileStation(t *testing.T) {
 
 // TestNearStation: what stays just below each limit succeeds through a station too.
 func TestNearStation(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	_, near := hostileScripts(t)
 	scripts := drawn(t, near)
 	s, _ := startAmong(t, scripts)
@@ -180,7 +180,7 @@ func (s *station) ask(c *http.Client, object string) asked {
 
 // The times of a station that is not configured otherwise.
 var (
-	callTime = dispatch.DefaultLimits().Time
+	callTime = kernel.DefaultLimits().Time
 	loadTime = luahost.LoadTime
 	gateTime = time.Second // for the log entry of a call that failed
 )

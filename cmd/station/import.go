@@ -9,11 +9,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/dbbasic/station/cmd/station/cli"
-	"github.com/dbbasic/station/cmd/station/client"
-	"github.com/dbbasic/station/framework/config"
-	"github.com/dbbasic/station/framework/importer"
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/cmd/station/internal/client"
+	"github.com/dbbasic/station/cmd/station/internal/importer"
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/framework/server/config"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/plugin"
 )

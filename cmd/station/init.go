@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/dbbasic/station/cmd/station/cli"
-	"github.com/dbbasic/station/framework/config"
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/server/config"
 	"github.com/dbbasic/station/scripts"
 )
 

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var busyTurns = tests.Count("busy-turns", 1, 9, "how often TestHelloBesideJobs measures each")
+var busyTurns = testenv.Count("busy-turns", 1, 9, "how often TestHelloBesideJobs measures each")
 
 const restless = `function PUT() state.set("on", true) again() end
 function DELETE() state.delete("on") end
@@ -27,7 +27,7 @@ function ask() http.fetch{ url = "%s" } again() end`
 
 // TestHelloBesideJobs: objects that schedule themselves again at once, and others that wait for a slow partner, keep no visitor waiting.
 func TestHelloBesideJobs(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	const busyObjects = 100
 	scripts := t.TempDir()
 	write := func(name, text string) {

@@ -9,13 +9,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var (
-	killedJobs = tests.Count("killed-jobs", 200, 1000, "jobs of TestJobsOutliveKills")
-	jobKills   = tests.Count("job-kills", 3, 10, "kills of TestJobsOutliveKills")
-	jobsWithin = tests.Count("jobs-within", 3*time.Second, time.Minute, "time in which the jobs of TestJobsOutliveKills are due")
+	killedJobs = testenv.Count("killed-jobs", 200, 1000, "jobs of TestJobsOutliveKills")
+	jobKills   = testenv.Count("job-kills", 3, 10, "kills of TestJobsOutliveKills")
+	jobsWithin = testenv.Count("jobs-within", 3*time.Second, time.Minute, "time in which the jobs of TestJobsOutliveKills are due")
 )
 
 // countingJobs has jobs that count what they have done, and some of them fail at first.

@@ -21,10 +21,10 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var saveKills = tests.Count("save-kills", 6, 25, "kills of TestKilledWhilePutting")
+var saveKills = testenv.Count("save-kills", 6, 25, "kills of TestKilledWhilePutting")
 
 // scriptAwait polls, since a file that was saved is live a little later.
 func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestServe is the first command of the README, but for the port, the folders and a
@@ -66,7 +66,7 @@ func TestServe(t *testing.T) {
 func onStorages(t *testing.T, test func(t *testing.T, program string, flags []string)) {
 	t.Run("tsv", func(t *testing.T) { test(t, "storage-tsv", nil) })
 	t.Run("bolt", func(t *testing.T) {
-		tests.Long(t)
+		testenv.Long(t)
 		config := filepath.Join(t.TempDir(), "station.hcl")
 		if err := os.WriteFile(config, []byte(boltConfig(t)), 0o600); err != nil {
 			t.Fatal(err)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const clubScript = `
@@ -66,7 +66,7 @@ func TestLoginCountsOversizedAttempts(t *testing.T) {
 
 // TestLoginWithFullState checks that a password is not checked when there is no room to count the attempt.
 func TestLoginWithFullState(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s, site, cookie := launchClub(t)
 	keys := 0
@@ -85,7 +85,7 @@ func TestLoginWithFullState(t *testing.T) {
 
 // TestBackAfterLogout checks that the browser's history does not show a member's page after logout.
 func TestBackAfterLogout(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s, site, _ := launchClub(t)
 	ctx := browser(t, chromedp.Flag("host-resolver-rules", "MAP *.example 127.0.0.1"))

@@ -6,7 +6,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // useMembers is a member's story: the operator adds ada, who chooses a password, adds bob as an admin, writes a note, logs
@@ -67,7 +67,7 @@ func useMembers(v visitor, own, public string) {
 
 // TestMembersStayLoggedIn: a browser that was closed is still logged in, and who logs in comes back to the page that they asked for.
 func TestMembersStayLoggedIn(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	s, profile := launchRecipes(t), chromedp.UserDataDir(t.TempDir())
 	public := siteOf("members", s.door)
 	addMember(t, newClient(), s, "members", "ada")

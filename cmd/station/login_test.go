@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const (
@@ -58,7 +58,7 @@ var strangers = []struct {
 // TestLoginsDuringAnAttack: while strangers try 40 passwords a second, a member logs in from the browser at home. If the strangers
 // have few addresses, members also log in from new browsers, and pages are as fast as before.
 func TestLoginsDuringAnAttack(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	work, scripts := workFolder(t)
 	const settings = "transport \"http\" {\n  listen = \"127.0.0.1:0\"\n  serves = \"objects\"\n  rate = 0\n}\n"
 	if err := writeNew(filepath.Join(work, "station.hcl"), settings); err != nil {

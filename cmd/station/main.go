@@ -7,7 +7,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"github.com/dbbasic/station/cmd/station/cli"
+	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
 func main() { os.Exit(run()) }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/dbbasic/station/cmd/station/cli"
+	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api"
-	"github.com/dbbasic/station/framework/console"
+	"github.com/dbbasic/station/framework/api/console"
 	"github.com/dbbasic/station/scripts"
 )
 

@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"syscall"
 
-	"github.com/dbbasic/station/framework/config"
+	"github.com/dbbasic/station/framework/server/config"
 )
 
 // consoleAt gives the address of the console. It is empty for a station that no browser can ask, such as one on a socket.

@@ -18,7 +18,7 @@ var picture = flag.Bool("picture", false, "take the picture of the console in th
 //
 //	go test ./cmd/station -run TestPicture -picture
 func TestPicture(t *testing.T) {
-	const file = "framework/console/console.webp"
+	const file = "framework/api/console/console.webp"
 	if !*picture {
 		if info, err := os.Stat(filepath.Join(root, file)); err != nil || info.Size() > 150_000 {
 			t.Errorf("the picture is not there, or has more than 150 kB: %v", err)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/dbbasic/station/cmd/station/cli"
+	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/sdk/examples"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // newcomer is somebody who follows PLUGINS.md.
@@ -27,9 +27,9 @@ type newcomer struct {
 // TestPluginsPage follows PLUGINS.md, from nothing to two plugins at work: its
 // commands are run in order, its files are written, and what it shows is what comes.
 func TestPluginsPage(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
-	tests.Plain(t)
+	testenv.Plain(t)
 	for _, tool := range []string{"curl", "openssl"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("the page's commands need %s, which is not installed", tool)

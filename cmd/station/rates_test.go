@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // How long TestRates measures. CI runs the defaults; make bench runs more.
@@ -24,8 +24,8 @@ const rateLimit = 0.9
 // entries and single keys, one commit and batchOf of them at a time: the size of
 // an object does not slow it down.
 func TestRates(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t)
+	testenv.Plain(t)
+	testenv.Long(t)
 	s := newStore(t)
 	large := newObject(s, "large", *boundKeys)
 	large.fill(*boundEntries)

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // block is one fenced block of a document.
@@ -50,7 +50,7 @@ func TestReadme(t *testing.T) {
 		tour = tour[1:]
 	}
 	path, err := binary() // as go install builds it
-	if err == nil && tests.All() {
+	if err == nil && testenv.All() {
 		home := t.TempDir()
 		install := exec.Command("go", "install", "./cmd/station")
 		install.Dir, install.Env = root, append(os.Environ(), "GOBIN="+home)

@@ -11,13 +11,13 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestRecipesInBrowser uses each website of RECIPES.md on a phone, by keyboard, as visitors and their
 // operator do, and looks at its pages.
 func TestRecipesInBrowser(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	v := newVisitor(t)
 	s := launchRecipes(t)
 	for _, recipe := range []struct {

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/dispatch"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -169,7 +169,7 @@ func TestReferenceCodes(t *testing.T) {
 // TestReferenceLimits compares the figures in the tables of LUA.md with those
 // that hold.
 func TestReferenceLimits(t *testing.T) {
-	l, d := luahost.DefaultLimits(), dispatch.DefaultLimits()
+	l, d := luahost.DefaultLimits(), kernel.DefaultLimits()
 	want := map[string]string{
 		"time_limit": seconds(l.Time), "timeout": seconds(d.Time), "step_limit": count(int(l.Steps)), "memory_limit": size(l.Memory),
 		"coroutine_limit": count(l.Coroutines), "response_limit": size(l.Response), "staged_limit": size(d.Staged),
@@ -177,7 +177,7 @@ func TestReferenceLimits(t *testing.T) {
 		"request_limit": size(l.Request), "call_depth": count(d.Depth),
 		"state_limit": size(d.State), "busy": count(d.Waiting), "source_too_large": size(luahost.MaxSource),
 		"the load": seconds(luahost.LoadTime), "station_memory": size(luahost.DefaultBudget),
-		"test_limit": count(luahost.MaxTests), "not_run": seconds(kernel.TestTime),
+		"test_limit": count(luahost.MaxTests), "not_run": seconds(server.TestTime),
 	}
 	for _, tab := range tables(t, "LUA.md") {
 		if len(tab.head) != 3 || tab.head[1] != "limit" {
@@ -203,12 +203,12 @@ func TestReferenceLimits(t *testing.T) {
 // TestReferenceHTTPLimits compares the figures of HTTP.md that are the kernel's;
 // framework/api compares its own.
 func TestReferenceHTTPLimits(t *testing.T) {
-	d := dispatch.DefaultLimits()
+	d := kernel.DefaultLimits()
 	want := map[string]string{
 		"a call, waiting included": seconds(d.Time), "body of a script's answer": size(luahost.DefaultLimits().Response),
 		"calls that wait for one object, with commits that are not durable yet": count(d.Waiting),
-		"tests of a script, waiting included":                                   seconds(kernel.TestTime), "scripts whose tests run at the same time": count(kernel.TestRuns),
-		"exports at once": count(kernel.MaxExports), "imports at once": count(kernel.MaxImports),
+		"tests of a script, waiting included":                                   seconds(server.TestTime), "scripts whose tests run at the same time": count(server.TestRuns),
+		"exports at once": count(server.MaxExports), "imports at once": count(server.MaxImports),
 	}
 	for _, tab := range tables(t, "HTTP.md") {
 		for _, row := range tab.rows {

@@ -24,8 +24,8 @@ import (
 	"github.com/creack/pty"
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestScripts runs testdata/script/*.txtar, each a session in a folder of its
@@ -55,7 +55,7 @@ func TestScripts(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts (%v)", err)
 	}
-	runScripts(t, tests.Some(files, 8), "")
+	runScripts(t, testenv.Some(files, 8), "")
 }
 
 // runScripts runs scripts; config, where there is one, is the text of the station.hcl

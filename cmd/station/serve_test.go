@@ -4,8 +4,8 @@ import (
 	"net"
 	"testing"
 
-	"github.com/dbbasic/station/framework/config"
-	"github.com/dbbasic/station/framework/listen"
+	"github.com/dbbasic/station/framework/pluginhost/listen"
+	"github.com/dbbasic/station/framework/server/config"
 )
 
 // TestReadiness: the line that says a station is ready names each address, the one for

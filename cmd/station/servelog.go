@@ -5,7 +5,7 @@ import (
 	"io"
 	"log/slog"
 
-	"github.com/dbbasic/station/cmd/station/cli"
+	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
 // newLog gives the station's log: a record a line, and on a terminal the traceback

@@ -13,7 +13,7 @@ import (
 	"github.com/chromedp/cdproto/target"
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // diary is a site for visitors who log in.
@@ -126,7 +126,7 @@ end)
 
 // TestOperatorInBrowser opens private sites as their operator does.
 func TestOperatorInBrowser(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"desk": desk})
 	site, o := siteOf("desk", s.url), newOperator(t, s.url)

@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var slowConnections = flag.Int("slow", 40, "connections of each kind in TestSlowConnections")
@@ -53,7 +53,7 @@ func halfBody() string { return strings.Repeat("x", min(4_000_000, 800_000_000 /
 // all that they held is free afterwards. With -strict it waits until the station has
 // closed all their connections, else they give up.
 func TestSlowConnections(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	work, scripts := workFolder(t)
 	const source = `local long = string.rep("x", 1048576 - 64)
 function GET() return long end`

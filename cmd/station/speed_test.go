@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // What TestSpeed measures, and for how long. CI runs the defaults, which show that
@@ -29,7 +29,7 @@ var (
 // its own. An answer other than 200 or a count that is not what was answered is a
 // failure, and nothing is said of that case.
 func TestSpeed(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	r := &report{}
 	plain := startBare(t)
 	t.Run("hello", func(t *testing.T) {

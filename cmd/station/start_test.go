@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // manyScripts makes a folder of so many objects that their first start takes a while.
@@ -63,7 +63,7 @@ func TestStopWhileStarting(t *testing.T) {
 // TestStorageKilledWhileStarting: a storage that dies while objects are brought
 // into service is waited for.
 func TestStorageKilledWhileStarting(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	data := t.TempDir()
 	r, ready, err := begin(starting(t, manyScripts(t), data))
 	if err != nil {

@@ -19,20 +19,20 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // The counts of the tests below; make soak runs more.
 var (
-	increments   = tests.Count("increments", 300, 3_000, "increments of TestIncrements")
+	increments   = testenv.Count("increments", 300, 3_000, "increments of TestIncrements")
 	connections  = flag.Int("connections", 64, "connections under load")
-	kernelKills  = tests.Count("kernel-kills", 1, 2, "kills of the kernel under load")
+	kernelKills  = testenv.Count("kernel-kills", 1, 2, "kills of the kernel under load")
 	storageKills = flag.Int("storage-kills", 1, "kills of the storage plugin under load")
 	strict       = flag.Bool("strict", false, "hold the time limits of restarts, which a busy machine may miss")
 )
 
-const patience = tests.Patience
+const patience = testenv.Patience
 
 // root is the top of the checkout.
 var root = func() string {
@@ -85,7 +85,7 @@ func TestMain(m *testing.M) {
 		faultyPlugin(os.Args[2], faultFile(os.Args[3]))
 	}
 	for _, v := range os.Environ() { // settings of whoever runs the tests are none of theirs
-		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "STATION_") && name != tests.Variable {
+		if name, _, _ := strings.Cut(v, "="); strings.HasPrefix(name, "STATION_") && name != testenv.Variable {
 			if err := os.Unsetenv(name); err != nil {
 				panic(err)
 			}
@@ -99,7 +99,7 @@ func TestMain(m *testing.M) {
 			panic(err)
 		}
 	}
-	if run := flag.Lookup("test.run"); tests.Race && run.Value.String() == "" {
+	if run := flag.Lookup("test.run"); testenv.Race && run.Value.String() == "" {
 		// The station is built as people build it, without the detector. It sees the faulty plugins alone, which are this program.
 		if err := run.Value.Set("^(TestFaults|TestKernelKilledInTrouble)$"); err != nil {
 			panic(err)

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/config"
-	"github.com/dbbasic/station/framework/listen"
+	"github.com/dbbasic/station/framework/pluginhost/listen"
+	"github.com/dbbasic/station/framework/server/config"
 )
 
 // Where nobody names a station, a command asks the one that runs on the data folder of the settings.

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // How long TestSteady goes on. CI runs the defaults; make soak runs more.
@@ -67,7 +67,7 @@ type used struct {
 // not from kill to kill, as the data do, nor in one life, with the calls and the time.
 // None ends but those that are killed: another would take its place, and nobody see it.
 func TestSteady(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	t.Parallel()
 	scripts, paths := counters(t, "steady", steadyCounters)
 	work := speedFolder(t, scripts...)

@@ -14,10 +14,10 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var tailEntries = tests.Count("tail-entries", 200, 1500, "calls that log while TestTail follows the log")
+var tailEntries = testenv.Count("tail-entries", 200, 1500, "calls that log while TestTail follows the log")
 
 const greeterPath = "/objects/tutorial_02_hello_with_logging"
 

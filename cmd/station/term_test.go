@@ -18,7 +18,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 	"github.com/dbbasic/station/sdk/transport"
 )
 
@@ -53,7 +53,7 @@ var termClients = []struct {
 // gets all of it, and it is no refusal by the station; what was answered is
 // stored, and what was not has not happened.
 func TestTermUnderLoad(t *testing.T) {
-	tests.Long(t)
+	testenv.Long(t)
 	for round := 1; round <= *terms; round++ {
 		termUnderLoad(t)
 		if t.Failed() {

@@ -17,13 +17,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var (
-	tryCount = tests.Count("tries", 20, 200, "random calls of TestTries")
-	trySeed  = tests.Count[int64]("tries-seed", 0, 0, "that TestTries begins with; 0 for one by chance")
+	tryCount = testenv.Count("tries", 20, 200, "random calls of TestTries")
+	trySeed  = testenv.Count[int64]("tries-seed", 0, 0, "that TestTries begins with; 0 for one by chance")
 )
 
 // TestTries makes random calls of the bundled objects, and of drafts of them, first as a try and then for real. The try

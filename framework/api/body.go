@@ -16,7 +16,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -25,7 +25,7 @@ import (
 // takeBody reads the body of the request into the call: as it came into Body,
 // with its Type, and the fields of a form into Form too. A multipart form, whose
 // files pass on as they arrive, leaves Form and Uploads alone.
-func (x *exchange) takeBody(c *host.Call) error {
+func (x *exchange) takeBody(c *model.Call) error {
 	if x.r.Body == nil || x.r.Body == http.NoBody || x.r.ContentLength == 0 {
 		return nil
 	}

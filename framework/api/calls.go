@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -20,7 +20,7 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (fields,
 	if err != nil {
 		return nil, err
 	}
-	list = slices.DeleteFunc(list, func(c host.EndedCall) bool { return p["errors"] == "true" && c.Sent == nil })
+	list = slices.DeleteFunc(list, func(c model.EndedCall) bool { return p["errors"] == "true" && c.Sent == nil })
 	if one && len(list) == 0 {
 		_, _, err = x.host.RecordedCall(object, requestID) // which says that there is none
 	}
@@ -66,17 +66,17 @@ func (x *exchange) sendCall(ctx context.Context, object id.Object, w *wantedCall
 	}
 	if err != nil {
 		x.host.DropUploads(&c)
-		return x.madeRow(ctx, &c, host.Result{}, err), nil
+		return x.madeRow(ctx, &c, model.Result{}, err), nil
 	}
 	result, err := x.host.Invoke(ctx, c)
 	return x.madeRow(ctx, &c, result, err), nil
 }
 
-func (x *exchange) madeRow(ctx context.Context, c *host.Call, result host.Result, err error) fields {
+func (x *exchange) madeRow(ctx context.Context, c *model.Call, result model.Result, err error) fields {
 	return fields{"object_id", c.Object, "request_id", x.id, "answer", x.answerOf(ctx, c, result, err, nil)}
 }
 
-func callRow(c *host.EndedCall) fields {
+func callRow(c *model.EndedCall) fields {
 	caller := "operator"
 	if c.Visitor {
 		caller = "visitor"
@@ -96,14 +96,14 @@ func callRow(c *host.EndedCall) fields {
 		"not_repeatable", some(c.Sent.Lost), "headers", valuesRow(c.Sent.Header),
 		"body_type", some(c.Sent.Type), "body_size", some(c.Sent.Size),
 		"form", valuesRow(c.Sent.Form), "body", some(c.Sent.Body),
-		"uploads", rows(c.Sent.Uploads, func(u *host.Uploaded) fields {
+		"uploads", rows(c.Sent.Uploads, func(u *model.Uploaded) fields {
 			return fields{"field", u.Field, "name", u.Name, "type", some(u.Type), "size", u.Size}
 		}),
 	)
 }
 
 // valuesRow gives the values of each name, as scripts find them in call.form.
-func valuesRow(all []host.Field) any {
+func valuesRow(all []model.Field) any {
 	if len(all) == 0 {
 		return nil
 	}

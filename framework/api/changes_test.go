@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -151,12 +151,12 @@ func TestChangesParameters(t *testing.T) {
 	for _, c := range []struct {
 		args args
 		id   string // of the header Last-Event-ID
-		want host.ChangesQuery
+		want model.ChangesQuery
 	}{
-		{args{}, "", host.ChangesQuery{}},
-		{args{"object": "a,lib_b", "cursor": "c"}, "", host.ChangesQuery{Objects: []id.Object{"a", "lib_b"}, Cursor: "c"}},
-		{args{"cursor": "c"}, "header", host.ChangesQuery{Cursor: "header"}},
-		{args{"logs": "true", "level": "error", "q": "x", "request_id": "r", "cursor": "c"}, "", host.ChangesQuery{Cursor: "c", Logs: &storage.LogsQuery{
+		{args{}, "", model.ChangesQuery{}},
+		{args{"object": "a,lib_b", "cursor": "c"}, "", model.ChangesQuery{Objects: []id.Object{"a", "lib_b"}, Cursor: "c"}},
+		{args{"cursor": "c"}, "header", model.ChangesQuery{Cursor: "header"}},
+		{args{"logs": "true", "level": "error", "q": "x", "request_id": "r", "cursor": "c"}, "", model.ChangesQuery{Cursor: "c", Logs: &storage.LogsQuery{
 			Levels: []storage.Level{storage.Error}, Text: "x", Fields: []storage.FieldFilter{{Name: "request_id", Value: "r"}}, Limit: storage.MaxPage,
 		}}},
 	} {

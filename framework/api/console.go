@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/dbbasic/station/framework/console"
+	"github.com/dbbasic/station/framework/api/console"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// The console is a program in the operator's browser (framework/console). All addresses below consolePath are one page, which shows what
+// The console is a program in the operator's browser (framework/api/console). All addresses below consolePath are one page, which shows what
 // its address says, but for the program's own files.
 const (
 	consolePath  = "/console/"

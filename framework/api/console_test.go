@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/console"
+	"github.com/dbbasic/station/framework/api/console"
 )
 
 // asBrowser is what Chromium sends for an address that somebody opens.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -61,7 +61,7 @@ func textCursor(p args) (string, error) {
 
 // state answers ?state=true. Its cursor is the last key or group in base64.
 func (x *exchange) state(ctx context.Context, object id.Object, p args) (fields, error) {
-	q := host.StateQuery{Object: object, Prefix: p["prefix"], Reverse: p["order"] == "desc", Delimiter: p["delimiter"]}
+	q := model.StateQuery{Object: object, Prefix: p["prefix"], Reverse: p["order"] == "desc", Delimiter: p["delimiter"]}
 	key, one := p["key"]
 	if one && len(p) > 2 {
 		return nil, errs.New(errs.Invalid, "bad_parameter", `"key" stands alone: it excludes all other parameters.`)
@@ -127,7 +127,7 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (fiel
 	if err != nil {
 		return nil, err
 	}
-	s := host.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.id}
+	s := model.StateChange{Object: object, Key: p["key"], Value: value, RequestID: x.id}
 	if s.IfMatch, err = x.matchTag("key"); err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (f
 	if err != nil {
 		return nil, err
 	}
-	err = x.host.DeleteState(ctx, host.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id})
+	err = x.host.DeleteState(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id})
 	return fields{"message", "The key is deleted", "object_id", object, "key", p["key"]}, err
 }
 
@@ -185,7 +185,7 @@ func (x *exchange) file(ctx context.Context, object id.Object, p args) (fields, 
 // putFile answers PUT ?file=NAME: the body is the file, and passes to storage as it
 // arrives.
 func (x *exchange) putFile(ctx context.Context, object id.Object, p args) (fields, error) {
-	f := host.FileChange{Object: object, Name: p["file"], RequestID: x.id}
+	f := model.FileChange{Object: object, Name: p["file"], RequestID: x.id}
 	var err error
 	if f.Type, err = x.fileType(); err != nil {
 		return nil, err
@@ -216,7 +216,7 @@ func (x *exchange) ifAbsent() (bool, error) {
 	switch none := strings.TrimSpace(strings.Join(x.r.Header.Values("If-None-Match"), ",")); none {
 	case "":
 		return false, nil
-	case host.Any:
+	case model.Any:
 		return true, nil
 	}
 	return false, errs.New(errs.Invalid, "bad_if_match", "If-None-Match of what is put is *: only if there is none of that name.")
@@ -253,6 +253,6 @@ func (x *exchange) deleteFile(ctx context.Context, object id.Object, p args) (fi
 	if err != nil {
 		return nil, err
 	}
-	err = x.host.DeleteFile(ctx, host.FileChange{Object: object, Name: p["file"], IfMatch: match, RequestID: x.id})
+	err = x.host.DeleteFile(ctx, model.FileChange{Object: object, Name: p["file"], IfMatch: match, RequestID: x.id})
 	return fields{"message", "The file is deleted", "object_id", object, "name", p["file"]}, err
 }

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -89,7 +89,7 @@ func TestRateAtDoor(t *testing.T) { synctest.Test(t, rateAtDoor) }
 
 func rateAtDoor(t *testing.T) {
 	s := open(t, "a.lua", "object.access = 'public'"+echo)
-	door := s.at(kernel.Serving{ObjectsOnly: true, Rate: 1})
+	door := s.at(server.Serving{ObjectsOnly: true, Rate: 1})
 	paths := []string{"/objects/a", "/health", "/nothing", "/objects/b"}
 	var refused atomic.Int64
 	var all sync.WaitGroup
@@ -121,7 +121,7 @@ func rateAtDoor(t *testing.T) {
 
 // TestClient: whoever is no proxy may write into its headers what it likes.
 func TestClient(t *testing.T) {
-	l := &listener{Serving: kernel.Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	l := &listener{Serving: server.Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	for _, c := range []struct {
 		remote string
 		header []string

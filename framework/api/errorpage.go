@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strconv"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -92,13 +92,13 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 	if x.Site == "" {
 		return nil
 	}
-	get := func(values []host.Field) ([]byte, error) {
+	get := func(values []model.Field) ([]byte, error) {
 		return x.host.ErrorPage(x.r.Context(), x.Caller, x.Site, values)
 	}
 	if x.trial != nil && x.trial.ErrorPage != nil {
 		get = x.trial.ErrorPage
 	}
-	page, err := get([]host.Field{
+	page, err := get([]model.Field{
 		{Name: "status", Value: strconv.Itoa(p.Status)}, {Name: "code", Value: p.Code}, {Name: "message", Value: p.Message}, {Name: "request_id", Value: p.RequestID},
 	})
 	if err != nil && x.hidden.Allow() {

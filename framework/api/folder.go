@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -25,7 +25,7 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (fie
 	if err := x.unconditional("If-Match"); err != nil {
 		return nil, err
 	}
-	f := host.FolderChange{Object: object, Folder: p["prefix"], RequestID: x.id}
+	f := model.FolderChange{Object: object, Folder: p["prefix"], RequestID: x.id}
 	var err error
 	if f.IfAbsent, err = x.ifAbsent(); err != nil {
 		return nil, err

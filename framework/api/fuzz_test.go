@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/server"
 )
 
 // FuzzRequest sends any request that net/http can read, as an operator and as a visitor. The
@@ -31,7 +31,7 @@ func FuzzRequest(f *testing.F) {
 		f.Add(text)
 	}
 	s := open(f, "a.lua", "object = { access = 'public' }"+echo)
-	door := s.at(kernel.Serving{ObjectsOnly: true})
+	door := s.at(server.Serving{ObjectsOnly: true})
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, at := range []*station{s, door} {
 			r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
@@ -59,10 +59,10 @@ func TestClusterInfo(t *testing.T) {
 	const none = `{"status":"ok","station_id":"here","is_master":true,"role":"master","host":"","port":0,"url":"","cluster_endpoint":""}`
 	s.do("GET", "/cluster/info", "").want(t, 200, `{"status":"ok","station_id":"here","is_master":true,"role":"master","host":"127.0.0.1","port":8001,"url":"http://127.0.0.1:8001","cluster_endpoint":"http://127.0.0.1:8001/cluster"}`)
 	for _, at := range []net.Addr{nil, &net.UnixAddr{Name: "station.sock", Net: "unix"}} {
-		s.Handler = s.listen(kernel.Serving{}, at)
+		s.Handler = s.listen(server.Serving{}, at)
 		s.do("GET", "/cluster/info", "").want(t, 200, none)
 	}
-	s.Handler = s.listen(kernel.Serving{}, &net.TCPAddr{IP: net.IPv6loopback, Port: 80})
+	s.Handler = s.listen(server.Serving{}, &net.TCPAddr{IP: net.IPv6loopback, Port: 80})
 	if got := s.do("GET", "/cluster/stations", "").body; !strings.Contains(got, `"stations":[{"station_id":"here","host":"::1","port":80,"url":"http://[::1]:80","last_heartbeat":"2`) {
 		t.Errorf("got %s", got)
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -18,7 +18,7 @@ func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 	s := open(t,
 		"staff.lua", "object = { access = 'public', cors = '*', host = { 'staff.example.com', '192.0.2.9', '2001:db8::9' } }"+page,
 		"api.lua", "object.access = 'public'"+page)
-	public := s.at(kernel.Serving{ObjectsOnly: true})
+	public := s.at(server.Serving{ObjectsOnly: true})
 	const (
 		proxied = "proxied"
 		remote  = "remote"
@@ -78,7 +78,7 @@ func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 
 // TestForwardedProto checks that X-Forwarded-Proto is read as a list, of which only the values of trusted proxies count.
 func TestForwardedProto(t *testing.T) {
-	l := &listener{Serving: kernel.Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	l := &listener{Serving: server.Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	const oneProxy, twoProxies = "198.51.100.1", "198.51.100.1, 10.0.0.2"
 	for _, c := range []struct {
 		forwardedFor string

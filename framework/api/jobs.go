@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -35,7 +35,7 @@ func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (fields, error
 	return fields{"objects", rows(list, jobsRow), "count", len(list), "next_cursor", some(next), "no_jobs", some(x.host.NoJobs())}, err
 }
 
-func jobsRow(o *host.JobsOf) fields {
+func jobsRow(o *model.JobsOf) fields {
 	return fields{"object_id", o.Object, "state", o.State, "next", some(o.Next), "waiting", o.Waiting, "retried", o.Retried, "failed", o.Failed, "error", some(o.Why)}
 }
 
@@ -44,7 +44,7 @@ func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (fi
 	l, err := x.host.ObjectJobs(ctx, object)
 	return append(
 		jobsRow(&l.JobsOf), "no_jobs", some(x.host.NoJobs()),
-		"jobs", rows(l.Jobs, func(j *host.ListedJob) fields {
+		"jobs", rows(l.Jobs, func(j *model.ListedJob) fields {
 			var payload any
 			if len(j.Payload) > 0 {
 				payload = j.Payload
@@ -54,7 +54,7 @@ func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (fi
 	), err
 }
 
-func runRow(r *host.JobRun) fields {
+func runRow(r *model.JobRun) fields {
 	state := "done"
 	if r.Error != "" {
 		state = "error"
@@ -68,23 +68,23 @@ func runRow(r *host.JobRun) fields {
 // steerJobs answers POST ?jobs=true.
 func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (fields, error) {
 	var sent struct {
-		Action host.JobAction `json:"action"`
-		Name   string         `json:"name"`
+		Action model.JobAction `json:"action"`
+		Name   string          `json:"name"`
 	}
 	if err := x.order("job", &sent); err != nil {
 		return nil, err
 	}
-	order := host.JobOrder{Object: object, Action: sent.Action, Name: sent.Name, RequestID: x.id}
+	order := model.JobOrder{Object: object, Action: sent.Action, Name: sent.Name, RequestID: x.id}
 	switch {
-	case sent.Action == host.ResumeJobs:
+	case sent.Action == model.ResumeJobs:
 		resumed, err := x.host.ResumeJobs(ctx, object, x.id)
 		return fields{"message", map[bool]string{true: "The object runs its jobs from now on", false: "The object runs its jobs already"}[resumed], "object_id", object}, err
-	case sent.Action != host.RunJob && sent.Action != host.RetryJob && sent.Action != host.CancelJob:
+	case sent.Action != model.RunJob && sent.Action != model.RetryJob && sent.Action != model.CancelJob:
 		return nil, errs.New(errs.Invalid, "bad_body", `"action" is run, retry, cancel or resume.`)
-	case sent.Action == host.RetryJob && sent.Name == "":
+	case sent.Action == model.RetryJob && sent.Name == "":
 		n, err := x.host.RetryJobs(ctx, object, x.id)
 		return fields{"message", fmt.Sprintf("Jobs that have failed run now: %d", n), "object_id", object}, err
-	case sent.Action == host.CancelJob && sent.Name == "":
+	case sent.Action == model.CancelJob && sent.Name == "":
 		n, err := x.host.CancelFailedJobs(ctx, object, x.id)
 		return fields{"message", fmt.Sprintf("Jobs that failed for good are cancelled: %d", n), "object_id", object}, err
 	case sent.Name == "":
@@ -96,7 +96,7 @@ func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (fie
 	case run != nil:
 		answer[1] = "The job has " + cmp.Or(map[bool]string{true: "failed: " + run.Error}[run.Error != ""], fmt.Sprintf("run, in %v", run.Took.Round(time.Millisecond)))
 		answer = append(answer, "run", runRow(run))
-	case sent.Action != host.CancelJob:
+	case sent.Action != model.CancelJob:
 		answer[1] = "The job runs as soon as its object is free"
 	}
 	return answer, err

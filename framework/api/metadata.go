@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -38,7 +38,7 @@ func (x *exchange) status(ctx context.Context, object id.Object, _ args) (fields
 	s, err := x.host.Status(ctx, object)
 	return fields{
 		"object_id", object, "running", s.Running, "queued", s.Queued, "warm", s.Warm, "ran_twice", s.Twice, "home", s.Home.Station, "home_since", some(s.Home.Since),
-		"copies", rows(s.Home.Copies, func(c *host.Copy) fields {
+		"copies", rows(s.Home.Copies, func(c *model.Copy) fields {
 			if !c.Known {
 				return fields{"station_id", c.Station}
 			}
@@ -64,16 +64,16 @@ func (x *exchange) testDraft(ctx context.Context, object id.Object, _ args) (fie
 	return reportFields(&report), err
 }
 
-func reportFields(report *host.TestReport) fields {
+func reportFields(report *model.TestReport) fields {
 	return fields{
-		"object_id", report.Object, "test_count", len(report.Tests), "passed", report.Count(host.TestPassed),
-		"failed", report.Count(host.TestFailed), "skipped", report.Count(host.TestSkipped), "results", rows(report.Tests, testRow),
+		"object_id", report.Object, "test_count", len(report.Tests), "passed", report.Count(model.TestPassed),
+		"failed", report.Count(model.TestFailed), "skipped", report.Count(model.TestSkipped), "results", rows(report.Tests, testRow),
 	}
 }
 
-func testRow(t *host.TestResult) fields {
+func testRow(t *model.TestResult) fields {
 	why := "reason"
-	if t.Outcome == host.TestFailed {
+	if t.Outcome == model.TestFailed {
 		why = "error"
 	}
 	return fields{

@@ -10,7 +10,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -18,7 +18,7 @@ import (
 // takeForm reads a multipart form into the call: its fields into Form, and its
 // files, which pass to the kernel as they arrive, into Uploads. After an error
 // Uploads holds those that the kernel has.
-func (x *exchange) takeForm(c *host.Call, boundary string) error {
+func (x *exchange) takeForm(c *model.Call, boundary string) error {
 	if boundary == "" {
 		return errs.New(errs.Invalid, "bad_form", "The Content-Type of the multipart form names no boundary.")
 	}
@@ -70,7 +70,7 @@ func namesOf(disposition string) map[string]string {
 
 var nameParameter = regexp.MustCompile(`(?i);\s*(name|filename)\s*=\s*("[^"]*"|[^;]*)`)
 
-func takeField(c *host.Call, body *formBody, part *multipart.Part, name string) error {
+func takeField(c *model.Call, body *formBody, part *multipart.Part, name string) error {
 	value, err := io.ReadAll(part) // body bounds it
 	if err != nil {
 		return body.fault(err)
@@ -80,12 +80,12 @@ func takeField(c *host.Call, body *formBody, part *multipart.Part, name string) 
 }
 
 // takeFile hands one file to the kernel.
-func (x *exchange) takeFile(c *host.Call, body *formBody, part *multipart.Part, field, name string) error {
+func (x *exchange) takeFile(c *model.Call, body *formBody, part *multipart.Part, field, name string) error {
 	if c.Method == http.MethodGet || c.Method == http.MethodHead {
 		return errs.New(errs.Invalid, "bad_form", "A %s request cannot upload files; send the form with POST.", c.Method)
 	}
 	name = utf8Text(name)
-	u := host.Uploaded{Field: utf8Text(field), Name: name[strings.LastIndexAny(name, `/\`)+1:], Type: part.Header.Get("Content-Type")}
+	u := model.Uploaded{Field: utf8Text(field), Name: name[strings.LastIndexAny(name, `/\`)+1:], Type: part.Header.Get("Content-Type")}
 	if len(u.Name) > maxName {
 		return badForm(errors.New("the name of a file is too long"))
 	}

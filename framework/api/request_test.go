@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/server"
 )
 
 const asJSON = "Content-Type: application/json"
@@ -160,7 +160,7 @@ func chunk(s string) string { return strconv.FormatInt(int64(len(s)), 16) + "\r\
 func TestMaxBody(t *testing.T) {
 	const most = 70_000
 	s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
-	small := s.at(kernel.Serving{MaxBody: most})
+	small := s.at(server.Serving{MaxBody: most})
 	const head, tail = "--b\r\nContent-Disposition: form-data; name=a\r\n\r\n", "\r\n--b--\r\n"
 	for _, c := range []struct {
 		headers []string

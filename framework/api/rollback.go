@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -16,7 +16,7 @@ import (
 const rollbackAction = "rollback"
 
 // asksRollback reports whether a POST names the action: in its body or, where that names none, in its query.
-func asksRollback(c *host.Call) bool {
+func asksRollback(c *model.Call) bool {
 	if c.Method != http.MethodPost {
 		return false
 	}
@@ -37,7 +37,7 @@ func asksRollback(c *host.Call) bool {
 }
 
 // rollback answers the action. What is not in the body counts where it is in the query.
-func (x *exchange) rollback(object id.Object, c *host.Call) error {
+func (x *exchange) rollback(object id.Object, c *model.Call) error {
 	if err := x.unconditional("If-None-Match"); err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func (x *exchange) rollback(object id.Object, c *host.Call) error {
 	if err != nil {
 		return err
 	}
-	done, err := x.host.Rollback(ctx, host.Publication{Object: object, Author: sent.Author, Message: sent.Message, IfMatch: match}, version)
+	done, err := x.host.Rollback(ctx, model.Publication{Object: object, Author: sent.Author, Message: sent.Message, IfMatch: match}, version)
 	if err == nil {
 		x.setETag(done.Hash)
 		x.sendJSON(http.StatusOK, fields{

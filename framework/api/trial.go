@@ -14,7 +14,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -67,7 +67,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 	if err := x.others.AwaitHome(ctx, object); err != nil {
 		return nil, err
 	}
-	t := host.Trial{Call: host.Call{Object: object, RequestID: x.id}, Repeats: w.Repeats, Job: w.Job, Replies: make([]host.Reply, len(w.Replies))}
+	t := model.Trial{Call: model.Call{Object: object, RequestID: x.id}, Repeats: w.Repeats, Job: w.Job, Replies: make([]model.Reply, len(w.Replies))}
 	if t.Draft, err = draft(object, w.Draft); err != nil {
 		return nil, err
 	}
@@ -93,7 +93,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 		err = inner.takeBody(&t.Call)
 	}
 	if err != nil { // as the client of the real call would read it
-		return x.triedRow(ctx, &host.Tried{Call: t.Call, Err: err}), nil
+		return x.triedRow(ctx, &model.Tried{Call: t.Call, Err: err}), nil
 	}
 	return x.tried(ctx, t)
 }
@@ -113,7 +113,7 @@ func (x *exchange) readExactly(what string, to any) (sent []byte, err error) {
 }
 
 // draft reads a source that is not saved; nil for none.
-func draft(object id.Object, sent json.RawMessage) (*host.Publication, error) {
+func draft(object id.Object, sent json.RawMessage) (*model.Publication, error) {
 	if len(sent) == 0 || string(sent) == "null" {
 		return nil, nil
 	}
@@ -122,14 +122,14 @@ func draft(object id.Object, sent json.RawMessage) (*host.Publication, error) {
 }
 
 // described gives the call that a client describes, without its body, and the exchange that it would have come by.
-func (x *exchange) described(ctx context.Context, object id.Object, w *wantedCall) (*exchange, host.Call, error) {
+func (x *exchange) described(ctx context.Context, object id.Object, w *wantedCall) (*exchange, model.Call, error) {
 	r, err := w.request(ctx, x.siteOf(string(object)))
 	if err != nil {
-		return nil, host.Call{}, err
+		return nil, model.Call{}, err
 	}
 	query, err := parseFields(r.URL.RawQuery, "query")
 	if err != nil {
-		return nil, host.Call{}, err
+		return nil, model.Call{}, err
 	}
 	caller := x.Caller
 	if w.Visitor {
@@ -152,7 +152,7 @@ func (x *exchange) inside(object id.Object, r *http.Request, caller id.Caller) *
 }
 
 // requestOf gives the request of a call, as far as the answer depends on it.
-func requestOf(ctx context.Context, c *host.Call) *http.Request {
+func requestOf(ctx context.Context, c *model.Call) *http.Request {
 	r := (&http.Request{Method: c.Method, Host: c.Host, URL: &url.URL{Path: c.Path, RawQuery: c.RawQuery}, Header: http.Header{}}).WithContext(ctx)
 	for _, f := range c.Header {
 		r.Header.Add(f.Name, f.Value)
@@ -214,26 +214,26 @@ func bodyOf(sent json.RawMessage) (body []byte, media string, err error) {
 	return []byte(text), "", err
 }
 
-func (w *wantedReply) reply() (host.Reply, error) {
+func (w *wantedReply) reply() (model.Reply, error) {
 	if w.Status != 0 && (w.Status < 100 || w.Status > 599) {
-		return host.Reply{}, errs.New(errs.Invalid, "bad_body", `The "status" of a reply is from 100 to 599, not %d.`, w.Status)
+		return model.Reply{}, errs.New(errs.Invalid, "bad_body", `The "status" of a reply is from 100 to 599, not %d.`, w.Status)
 	}
 	body, media, err := bodyOf(w.Body)
-	r := host.Reply{Status: cmp.Or(w.Status, http.StatusOK), Body: body, Error: w.Error}
+	r := model.Reply{Status: cmp.Or(w.Status, http.StatusOK), Body: body, Error: w.Error}
 	if media == "" && json.Valid(body) {
 		media = "application/json" // as a server would say
 	}
 	if media != "" && w.Headers["Content-Type"] == "" {
-		r.Header = append(r.Header, host.Field{Name: "Content-Type", Value: media})
+		r.Header = append(r.Header, model.Field{Name: "Content-Type", Value: media})
 	}
 	for name, value := range w.Headers {
-		r.Header = append(r.Header, host.Field{Name: http.CanonicalHeaderKey(name), Value: value})
+		r.Header = append(r.Header, model.Field{Name: http.CanonicalHeaderKey(name), Value: value})
 	}
 	return r, err
 }
 
 // tried makes a call that changes nothing, and says what came of it.
-func (x *exchange) tried(ctx context.Context, t host.Trial) (fields, error) {
+func (x *exchange) tried(ctx context.Context, t model.Trial) (fields, error) {
 	tried, err := x.host.Try(ctx, t)
 	if err != nil {
 		return nil, err
@@ -241,7 +241,7 @@ func (x *exchange) tried(ctx context.Context, t host.Trial) (fields, error) {
 	return x.triedRow(ctx, tried), nil
 }
 
-func (x *exchange) triedRow(ctx context.Context, tried *host.Tried) fields {
+func (x *exchange) triedRow(ctx context.Context, tried *model.Tried) fields {
 	f := fields{"object_id", tried.Call.Object, "version", some(tried.Version), "duration_ms", milliseconds(tried.Took, time.Microsecond)}
 	if tried.Asks != nil {
 		f = append(f, "asks", sendingRow(tried.Asks))
@@ -249,17 +249,17 @@ func (x *exchange) triedRow(ctx context.Context, tried *host.Tried) fields {
 		f = append(f, "answer", x.answerOf(ctx, &tried.Call, tried.Result, tried.Err, tried))
 	}
 	return append(f,
-		"log", rows(tried.Log, func(e *host.TriedEntry) fields {
+		"log", rows(tried.Log, func(e *model.TriedEntry) fields {
 			own := fields{"object_id", e.Object, "timestamp", e.Time, "level", e.Level, "message", e.Message}
 			return append(own, own.others(e.Fields)...)
 		}),
-		"state", rows(tried.State, func(k *host.TriedKey) fields {
+		"state", rows(tried.State, func(k *model.TriedKey) fields {
 			return fields{"object_id", k.Object, "key", k.Key, "before", value(k.Before), "after", value(k.After)}
 		}),
-		"files", rows(tried.Files, func(f *host.TriedFile) fields {
+		"files", rows(tried.Files, func(f *model.TriedFile) fields {
 			return fields{"object_id", f.Object, "name", f.Name, "before", triedFile(f.Before), "after", triedFile(f.After)}
 		}),
-		"jobs", rows(tried.Jobs, func(j *host.TriedJob) fields {
+		"jobs", rows(tried.Jobs, func(j *model.TriedJob) fields {
 			row := fields{"object_id", j.Object, "name", j.Name, "does", j.Does, "due", j.Due, "cancelled", some(j.Cancelled), "payload", value(j.Payload), "mail", value(j.Mail)}
 			if j.Sends != nil {
 				row = append(row, "request", sendingRow(j.Sends))
@@ -285,11 +285,11 @@ func triedFile(f *storage.File) any {
 	return fields{"type", some(f.Type), "size", f.Size, "hash", f.Hash}
 }
 
-func sendingRow(s *host.Sending) fields {
+func sendingRow(s *model.Sending) fields {
 	return fields{"method", s.Method, "url", s.URL, "headers", headerRow(s.Header), "body", some(s.Body)}
 }
 
-func headerRow(header []host.Field) (row fields) {
+func headerRow(header []model.Field) (row fields) {
 	for _, f := range header {
 		row = append(row, f.Name, f.Value)
 	}
@@ -297,7 +297,7 @@ func headerRow(header []host.Field) (row fields) {
 }
 
 // answerOf gives the answer that the client of a call gets. trial has the files if the call was only tried, and is nil else.
-func (x *exchange) answerOf(ctx context.Context, c *host.Call, r host.Result, err error, trial *host.Tried) fields {
+func (x *exchange) answerOf(ctx context.Context, c *model.Call, r model.Result, err error, trial *model.Tried) fields {
 	inner := x.inside(c.Object, requestOf(ctx, c), c.Caller)
 	defer inner.release()
 	inner.ran, inner.trial = true, trial

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/registry"
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"

@@ -11,7 +11,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/dbbasic/station/framework/registry"
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"

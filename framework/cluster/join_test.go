@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/registry"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestJoinIsRefused(t *testing.T) {
@@ -196,7 +196,7 @@ func TestRecover(t *testing.T) {
 	a.ballot.lead(a.me.Seat)
 	select {
 	case <-a.Again():
-	case <-time.After(tests.Patience):
+	case <-time.After(testenv.Patience):
 		t.Fatal("it does not join again")
 	}
 	seat := a.me.Seat

@@ -4,7 +4,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
-func TestMain(m *testing.M) { os.Exit(tests.Main(m, 16)) }
+func TestMain(m *testing.M) { os.Exit(testenv.Main(m, 16)) }

@@ -6,16 +6,16 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // Members gives all stations, as this one knows them.
-func (n *Node) Members() (c host.Cluster) {
+func (n *Node) Members() (c model.Cluster) {
 	votes, homes, taking, others := n.status(n.ctx), n.Registry.Homes(), n.Registry.Unbegun(), *n.others.Load()
 	lags := map[id.Station]time.Duration{}
 	for _, s := range n.Registry.Stations() {
-		m := host.Member{Station: s.ID, Address: s.Address, Voter: votes.Seats[s.Seat], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
+		m := model.Member{Station: s.ID, Address: s.Address, Voter: votes.Seats[s.Seat], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
 		var r Report
 		switch o := others[s.ID]; {
 		case s.ID == n.me.Station:

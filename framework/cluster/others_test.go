@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/registry"
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -50,11 +50,11 @@ func TestThreeStations(t *testing.T) {
 
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	res, err := a.Forward(ctx, "station2", host.Call{Object: "x", Method: "GET"})
+	res, err := a.Forward(ctx, "station2", model.Call{Object: "x", Method: "GET"})
 	if err != nil || string(res.Body) != "1h0m0s" {
 		t.Errorf("a call gives %+v, %v", res, err)
 	}
-	_, err = a.Forward(ctx, "station2", host.Call{Object: "x", Method: "DELETE"})
+	_, err = a.Forward(ctx, "station2", model.Call{Object: "x", Method: "DELETE"})
 	if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Script || e.Code != "mine" || e.Line != 7 || e.Text() != "No." {
 		t.Errorf("a call that fails gives %v", err)
 	}

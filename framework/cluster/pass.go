@@ -13,7 +13,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -71,17 +71,17 @@ func unknown(station id.Station, err error) error {
 
 // forwarded is a call that a script makes of an object of another station.
 type forwarded struct {
-	Call host.Call     `json:"call"`
+	Call model.Call    `json:"call"`
 	Left time.Duration `json:"left"` // never a time of day, since clocks differ
 }
 
 // Forward makes a call of an object that another station runs, once. Errors: those of the call;
 // errs.NotFound for a station that is not in the cluster; errs.Unavailable if the call has surely
 // not begun; errs.Unknown if it may have run.
-func (n *Node) Forward(ctx context.Context, to id.Station, c host.Call) (host.Result, error) {
+func (n *Node) Forward(ctx context.Context, to id.Station, c model.Call) (model.Result, error) {
 	o, err := n.find(to)
 	if err != nil {
-		return host.Result{}, err
+		return model.Result{}, err
 	}
 	f := forwarded{Call: c}
 	if due, ok := ctx.Deadline(); ok {
@@ -91,7 +91,7 @@ func (n *Node) Forward(ctx context.Context, to id.Station, c host.Call) (host.Re
 		f.Left = time.Until(c.Deadline)
 	}
 	f.Call.Deadline = time.Time{}
-	var res host.Result
+	var res model.Result
 	err = o.ask(ctx, "/call", f, &res)
 	return res, err
 }
@@ -148,7 +148,7 @@ func (n *Node) AwaitOthers(ctx context.Context, object id.Object, version uint64
 // questions are all that a station answers once it runs its objects.
 func (a *Answers) questions() map[string]Question {
 	all := map[string]Question{
-		"/call": Typed(func(ctx context.Context, _ id.Station, f forwarded) (host.Result, error) {
+		"/call": Typed(func(ctx context.Context, _ id.Station, f forwarded) (model.Result, error) {
 			if f.Left != 0 {
 				f.Call.Deadline = time.Now().Add(f.Left)
 			}

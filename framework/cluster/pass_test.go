@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // street lies before a station's port, and can be closed to all traffic without a word.
@@ -79,9 +79,9 @@ func TestStationHangs(t *testing.T) {
 		began <- struct{}{}
 		<-ctx.Done()
 	}
-	b.answer(func(_ http.ResponseWriter, r *http.Request) { wait(r.Context()) }, func(ctx context.Context, _ host.Call) (host.Result, error) {
+	b.answer(func(_ http.ResponseWriter, r *http.Request) { wait(r.Context()) }, func(ctx context.Context, _ model.Call) (model.Result, error) {
 		wait(ctx)
-		return host.Result{}, nil
+		return model.Result{}, nil
 	})
 	a.until("they reach each other", a.reaches("station2"))
 
@@ -90,7 +90,7 @@ func TestStationHangs(t *testing.T) {
 		outcomes <- a.Pass(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2")
 	}()
 	go func() {
-		_, err := a.Forward(context.Background(), "station2", host.Call{})
+		_, err := a.Forward(context.Background(), "station2", model.Call{})
 		outcomes <- err
 	}()
 	<-began
@@ -103,7 +103,7 @@ func TestStationHangs(t *testing.T) {
 			if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Unknown || e.CodeOf() != "outcome_unknown" {
 				t.Errorf("a call of a station that hangs gives %v", err)
 			}
-		case <-time.After(tests.Patience):
+		case <-time.After(testenv.Patience):
 			t.Fatal("a caller waits for ever")
 		}
 	}
@@ -168,14 +168,14 @@ func TestLargeBodies(t *testing.T) {
 			t.Error(err)
 		}
 		_, _ = w.Write(all)
-	}, func(_ context.Context, c host.Call) (host.Result, error) { return host.Result{Body: c.Body}, nil })
+	}, func(_ context.Context, c model.Call) (model.Result, error) { return model.Result{Body: c.Body}, nil })
 	a.until("they reach each other", a.reaches("station2"))
 	body := bytes.Repeat([]byte("0123456789abcdef"), 1<<17)
 	w := httptest.NewRecorder()
 	if err := a.Pass(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)), "station2"); err != nil || !bytes.Equal(w.Body.Bytes(), body) {
 		t.Errorf("%d of %d bytes come back, %v", w.Body.Len(), len(body), err)
 	}
-	if res, err := a.Forward(t.Context(), "station2", host.Call{Body: body}); err != nil || !bytes.Equal(res.Body, body) {
+	if res, err := a.Forward(t.Context(), "station2", model.Call{Body: body}); err != nil || !bytes.Equal(res.Body, body) {
 		t.Errorf("%d of %d bytes come back of a call, %v", len(res.Body), len(body), err)
 	}
 }

@@ -4,10 +4,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/registry"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // publishes waits until a text that one station publishes is known to all.
@@ -81,7 +81,7 @@ func TestRaftOfTwo(t *testing.T) {
 	a.start()
 	select {
 	case <-a.Again():
-	case <-time.After(tests.Patience):
+	case <-time.After(testenv.Patience):
 		t.Fatal("the station that was lost does not join again")
 	}
 	a.stop()

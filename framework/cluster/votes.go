@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/registry"
+	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"

@@ -1,68 +1,110 @@
 package kernel
 
 import (
-	"cmp"
 	"context"
-	"io"
 	"strings"
+	"time"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// PutFolder makes files those of a folder of the object, all in one commit, as PutFile makes one. next gives each
-// of them, with a name below the folder, then io.EOF; other errors of it are given back as they are. What else is in the
-// folder stays for those who have a page of it open, and is deleted by a later PutFolder.
-func (h *Host) PutFolder(ctx context.Context, f host.FolderChange, next func() (name string, r io.Reader, err error)) (stored, deleted int, err error) {
-	if folder, ok := strings.CutSuffix(f.Folder, "/"); !ok || storage.CheckFileName(folder) != nil {
-		return 0, 0, errs.New(errs.Invalid, "bad_file_name", "%q is no folder for files; write it like app/, with a slash at its end.", host.Clip(f.Folder, storage.MaxFileName))
-	}
-	life, err := h.dispatch.TakesFolder(ctx, f)
-	if err != nil {
-		return 0, 0, err
-	}
-	files, err := h.receiveFolder(ctx, f, next)
-	if err == nil && len(files) == 0 {
-		err = errs.New(errs.Invalid, "bad_archive", "No file came for the folder %q; nothing was changed.", f.Folder)
-	}
-	if err != nil {
-		h.dispatch.DropFiles(f.Object, files)
-		return 0, 0, err
-	}
-	deleted, err = h.dispatch.PutFolder(ctx, f, life, files)
-	return len(files), deleted, err
+// stayOpen is how long somebody may have a page open that asks for more files of its folder.
+const stayOpen = time.Hour
+
+// oneUpload is more than the times of files differ that were put at once.
+const oneUpload = time.Minute
+
+// TakesFolder says why an object does not take a folder, as TakesFile does for a file.
+func (d *Dispatcher) TakesFolder(ctx context.Context, f model.FolderChange) (life uint64, err error) {
+	return d.takes(ctx, f.Object, func(ctx context.Context, tx *transaction) error {
+		_, _, err := tx.folder(ctx, f)
+		return err
+	})
 }
 
-// receiveFolder puts the bytes of files aside. It gives those that it has also beside an error.
-func (h *Host) receiveFolder(ctx context.Context, f host.FolderChange, next func() (string, io.Reader, error)) (files []storage.FileChange, err error) {
-	limits, size, names := &h.dispatch.Limits, int64(0), map[string]bool{}
-	for {
-		name, r, err := next()
-		if err == io.EOF { //nolint:errorlint // one that is wrapped is no end
-			return files, nil
+// folder gives the object's files, and those of a folder that may be put.
+func (tx *transaction) folder(ctx context.Context, f model.FolderChange) (t *table[file], there []storage.File, err error) {
+	if t, err = tx.o.fileTable(ctx); err != nil {
+		return nil, nil, err
+	}
+	t.all.Ascend(f.Folder, func(name string, old file) bool {
+		if !strings.HasPrefix(name, f.Folder) {
+			return false
 		}
+		there = append(there, old.File)
+		return true
+	})
+	if f.IfAbsent && len(there) > 0 {
+		return nil, nil, errs.New(errs.Precondition, "", "There are files in %q already.", f.Folder)
+	}
+	return t, there, nil
+}
+
+// PutFolder makes uploads the files of a folder, in the life that TakesFolder gave, or drops them. It
+// deletes what is outdated. Errors are those of kernel.Host's PutFolder.
+func (d *Dispatcher) PutFolder(ctx context.Context, f model.FolderChange, life uint64, files []storage.FileChange) (deleted int, err error) {
+	wrote, err := d.operate(ctx, f.Object, f.RequestID, func(ctx context.Context, tx *transaction) (done, error) {
+		if err := tx.lives(life); err != nil {
+			return done{}, err
+		}
+		t, there, err := tx.folder(ctx, f)
 		if err != nil {
-			return files, err
+			return done{}, err
 		}
-		name = f.Folder + name
-		if err := storage.CheckFileName(name); err != nil {
-			return files, err
+		old := outdated(f.Folder, there, files)
+		deleted = len(old)
+		for _, name := range old {
+			if err := tx.DeleteFile(ctx, name); err != nil {
+				return done{}, err
+			}
 		}
-		if names[name] {
-			return files, errs.New(errs.Invalid, "bad_archive", "The file %q comes twice.", name)
+		for i := range files {
+			n := &files[i]
+			if err := tx.roomFor(t, n.Name, n.Type, n.Size); err != nil {
+				return done{}, err
+			}
+			tx.stage(t, n.Name, n.Type, storage.Upload{ID: n.Upload, Size: n.Size, Hash: n.Hash})
 		}
-		if names[name] = true; len(names) > limits.FileCount {
-			return files, errs.New(errs.TooLarge, "file_count_limit", "An object may have %d files.", limits.FileCount)
-		}
-		u, err := h.Receive(ctx, f.Object, r)
-		if err != nil {
-			return files, err
-		}
-		media := cmp.Or(storage.MediaType(name), "application/octet-stream")
-		files = append(files, storage.FileChange{Upload: u.ID, File: storage.File{Name: name, Type: media, Size: u.Size, Hash: u.Hash}})
-		if size += u.Size; size > limits.Files {
-			return files, errs.New(errs.TooLarge, "files_limit", "The files of an object may have %d bytes together.", limits.Files)
+		return done{"folder put", map[string]any{"name": f.Folder, "files": len(files), "deleted": deleted}}, nil
+	})
+	if !wrote {
+		d.DropFiles(f.Object, files)
+	}
+	return deleted, err
+}
+
+// DropFiles removes the uploads of files that no object will have.
+func (d *Dispatcher) DropFiles(object id.Object, files []storage.FileChange) {
+	uploads := make([]string, len(files))
+	for i := range files {
+		uploads[i] = files[i].Upload
+	}
+	d.drop(object, uploads)
+}
+
+// outdated names the files of a folder that no page needs any more. Who has opened a page a moment ago still asks for the files of
+// the build that was there then, however old it was. So a file goes once another upload has replaced its build for stayOpen.
+// Hidden files are never part of a build and may hold secrets, so they are outdated at once.
+func outdated(folder string, there []storage.File, files []storage.FileChange) (names []string) {
+	put := make(map[string]bool, len(files))
+	for i := range files {
+		put[files[i].Name] = true
+	}
+	now, replaced := time.Now(), time.Time{} // when the build was put that was there stayOpen ago
+	for i := range there {
+		if at := there[i].Time; at.After(replaced) && at.Before(now.Add(-stayOpen)) {
+			replaced = at
 		}
 	}
+	for i := range there {
+		f := &there[i]
+		isHidden := storage.IsHiddenFile(strings.TrimPrefix(f.Name, folder))
+		if !put[f.Name] && (isHidden || f.Time.Before(replaced.Add(-oneUpload))) {
+			names = append(names, f.Name)
+		}
+	}
+	return names
 }

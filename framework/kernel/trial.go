@@ -1,98 +1,395 @@
 package kernel
 
 import (
+	"bytes"
+	"cmp"
 	"context"
-	"runtime"
+	"fmt"
+	"io"
+	"log/slog"
+	"math"
 	"slices"
+	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/dispatch"
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
-	"github.com/dbbasic/station/framework/publish"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
-// mostTries is how many calls are tried at the same time: half of the processors stay free for real ones.
-func mostTries() int { return max(1, runtime.GOMAXPROCS(0)/2) }
+// Trial is a call that is made on copies.
+type Trial struct {
+	Call    model.Call          // of a job the Object and the RequestID
+	Job     string              // the name of a job that runs as if it were due; empty for Call
+	Draft   Program             // runs in place of the object's; nil for that
+	Answers luahost.Answers     // that the call got when it was made for real; do not count if there are Replies
+	Replies []outgoing.Response // that the script's requests get, in their order
+}
 
-// Try makes a call that changes nothing. What the call itself failed with is in Tried. Errors: errs.Source
-// for a draft that would not be saved; errs.NotFound and errs.Invalid for a job that cannot run; those of RecordedCall.
-func (h *Host) Try(ctx context.Context, t host.Trial) (*host.Tried, error) {
-	select {
-	case h.trying <- struct{}{}:
-		defer func() { <-h.trying }()
-	case <-ctx.Done():
-		e := errs.Wrap(errs.Busy, "kernel.Try", ctx.Err(), "Other calls are being tried; try again later.")
-		e.RetryAfter = time.Second
-		return nil, e
+// Try makes a call that changes nothing. It runs in a Dispatcher of its own, on a storage that keeps commits in memory. So it
+// does all that a real call does, and other calls do not wait for it. The objects that it calls are copied, too, when they
+// are first called.
+func (d *Dispatcher) Try(ctx context.Context, t Trial) *model.Tried {
+	tried := d.try(ctx, t, false)
+	for again := 3; again > 0 && tried.Err != nil && errs.From(tried.Err).CodeOf() == fileReplaced; again-- {
+		tried = d.try(ctx, t, true)
 	}
-	trial := dispatch.Trial{Call: t.Call, Job: t.Job}
-	if t.Repeats != "" {
-		var err error
-		if trial.Call, trial.Answers, err = h.RecordedCall(t.Call.Object, t.Repeats); err != nil {
-			return nil, err
-		}
-		trial.Call.RequestID = t.Call.RequestID
+	return tried
+}
+
+// try makes one attempt. Few scripts need files, so only the second one copies their list together with the state.
+func (d *Dispatcher) try(ctx context.Context, t Trial, files bool) *model.Tried {
+	p := newTrial(ctx, d, t.Replies)
+	p.files = files
+	t.Answers = t.Answers.Clone()
+	if len(t.Replies) > 0 {
+		t.Answers = luahost.Answers{}
 	}
-	runs, _ := h.objects.Look(t.Call.Object) // the zero value for one that does not exist yet
 	if t.Draft != nil {
-		var err error
-		if runs, err = h.draft(ctx, *t.Draft); err != nil {
-			return nil, err
-		}
-		trial.Draft = runs.Script
+		p.runs.Serve(t.Call.Object, Source{Version: p.versionOf(t.Call.Object) + 1, Program: t.Draft})
 	}
-	for i := range t.Replies {
-		trial.Replies = append(trial.Replies, replied(&t.Replies[i]))
-	}
-	tried := &host.Tried{Call: trial.Call, Version: runs.Version}
-	if tried.Err = h.admitTrial(ctx, &trial, runs.Script); tried.Err == nil {
-		tried = h.dispatch.Try(ctx, trial)
-	}
-	c := tried.Call
 	if t.Job != "" {
-		if c.Job == nil { // there is none to run
-			return nil, tried.Err
-		}
-		c.Caller = id.Caller{Roles: []string{id.RoleOperator}} // who alone hears of jobs, and may read why one fails
-	}
-	if tried.Err != nil {
-		tried.Err = h.outward(tried.Err, c)
-	}
-	if t.Repeats != "" {
-		live, err := h.Declared(ctx, t.Call.Object)
-		if err != nil {
-			return nil, err
-		}
-		// A draft adds names, but cannot unmask those of the live version or of the version that failed.
-		redactTried(slices.Concat(live.Redact, trial.Call.Redact, tried.Call.Redact), tried)
-	}
-	if t.Draft != nil {
-		tried.ErrorPage = func(values []host.Field) ([]byte, error) {
-			return h.errorPage(ctx, runs.Script, tried.Call.Caller, values)
+		var err error
+		if t.Call, err = p.jobCall(ctx, &t); err != nil {
+			p.end()
+			return &model.Tried{Call: t.Call, Err: err}
 		}
 	}
-	return tried, nil
+	began := time.Now()
+	task := &task{call: &t.Call, ctx: ctx, due: callDeadline(began, t.Call.Deadline, d.Limits), answers: t.Answers}
+	result, err := p.runs.invoke(task)
+	took := time.Since(began)
+	p.end()
+	tried := &model.Tried{Call: t.Call, Version: task.source.Version, Result: result, Err: err, Took: took - p.copied, Open: p.open}
+	p.report(tried)
+	return tried
 }
 
-// admitTrial is Admit for a trial, whose script may be a draft.
-func (h *Host) admitTrial(ctx context.Context, t *dispatch.Trial, draft *publish.Script) error {
-	c := &t.Call
+// jobCall gives the call that runs a job, be it one that waits or that has failed for good. Errors: errs.NotFound; errs.Invalid for one
+// that calls no function.
+func (t *trial) jobCall(ctx context.Context, of *Trial) (model.Call, error) {
+	var found *jobs.Job
+	_, err := t.runs.between(ctx, of.Call.Object, true, func(ctx context.Context, o *object) (*pending, error) {
+		p, err := o.plan(ctx) // a draft may have other schedules
+		o.live.eachJob(func(j jobs.Job) bool {
+			if j.Name == of.Job || j.Does() == of.Job {
+				found = &j
+			}
+			return found == nil
+		})
+		return p, err
+	})
 	switch {
-	case !c.Visitor:
-		return nil
-	case t.Draft != nil:
-		return h.admits(ctx, draft, c.Caller, c.Object, c.Method, c.Route)
+	case err != nil:
+		return of.Call, err
+	case found == nil:
+		return of.Call, errs.New(errs.NotFound, "no_such_job", "The object has no job %q.", textutil.Clip(of.Job, 64))
+	case found.Sends():
+		return of.Call, errs.New(errs.Invalid, "job_sends", "The job %q only sends something, which a trial does not.", textutil.Clip(of.Job, 64))
 	}
-	return h.Admit(ctx, c.Caller, c.Object, c.Method, c.Route)
+	t.ran = found.Key()
+	return JobCall(of.Call.Object, of.Call.RequestID, found, func() {}), nil
 }
 
-func replied(r *host.Reply) outgoing.Response {
-	answer := outgoing.Response{Status: r.Status, Header: map[string]string{}, Body: outgoing.Plain(string(r.Body)), Error: r.Error}
-	for _, f := range r.Header {
-		answer.Header[f.Name] = f.Value
+// trial is the storage of a Dispatcher that tries a call. It reads what the station's own has, and keeps in memory what is committed.
+type trial struct {
+	Store
+	ctx   context.Context // of who tries: nobody else wants the answer
+	of    *Dispatcher     // whose objects are copied
+	runs  *Dispatcher     // that tries
+	files bool            // the copies have the list of files
+
+	mu      sync.Mutex
+	before  map[id.Object]*live // as the objects were
+	copied  time.Duration       // that the copies took
+	commits []storage.Commit
+	bytes   int
+	uploads map[string][]byte   // that the scripts have made
+	replies []outgoing.Response // that are left
+	asks    *outgoing.Request   // for which there was none
+	ran     string              // the key of the job that is tried; empty without one
+	failed  error               // the trial itself did, whatever the script makes of that
+}
+
+func newTrial(ctx context.Context, d *Dispatcher, replies []outgoing.Response) *trial {
+	limits := d.Limits
+	limits.Warm = math.MaxInt // what became cold would lose its changes
+	t := &trial{Store: d.Options.Store, ctx: ctx, of: d, replies: replies, before: map[id.Object]*live{}, uploads: map[string][]byte{}}
+	t.runs = New(Options{
+		Station: d.Station, Store: t, Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: limits,
+		Boot: d.Options.Boot, Long: d.Long, Outgoing: t,
+	})
+	t.runs.trial, t.runs.slots = t, d.slots
+	d.mu.Lock() // a copy changes the original, too
+	t.runs.served = *d.served.Copy()
+	d.mu.Unlock()
+	return t
+}
+
+// versionOf gives the version that an object runs; 0 if there is none.
+func (t *trial) versionOf(name id.Object) uint64 {
+	o, _ := t.of.lookUp(name)
+	if o == nil {
+		return 0
 	}
-	return answer
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.source.Version
+}
+
+// adopt gives a mailbox for an object of the station; nil if it has none.
+func (t *trial) adopt(name id.Object) *object {
+	o, _ := t.of.lookUp(name)
+	if o == nil {
+		return nil
+	}
+	o.mu.Lock()
+	source := o.source
+	o.mu.Unlock()
+	own := t.runs.ensure(name)
+	own.mu.Lock()
+	defer own.mu.Unlock()
+	own.source = source
+	return own
+}
+
+// copy gives the state of an object between two of its calls. A cold one stays cold.
+func (t *trial) copy(name id.Object) (*live, error) {
+	began := time.Now()
+	if err := t.roomForObject(); err != nil {
+		return nil, err
+	}
+	l, err := t.copyWarm(name)
+	if l == nil && err == nil {
+		if l, err = t.copyCold(name); err == nil && t.files { // a call may have come while both were read
+			var warm *live
+			if warm, err = t.copyWarm(name); warm != nil {
+				l = warm
+			}
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	l.state.gone = map[string]hlc.Stamp{} // which the original has still
+	if l.files != nil {
+		l.files.gone = map[string]hlc.Stamp{}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.before[name] = l.copy()
+	t.copied += time.Since(began)
+	return l, nil
+}
+
+// copyWarm gives what is in memory; nil if nothing is.
+func (t *trial) copyWarm(name id.Object) (l *live, err error) {
+	o, _ := t.of.lookUp(name)
+	if o == nil {
+		return nil, nil
+	}
+	err = o.between(t.ctx, t.of.Limits.Time, &task{rank: own, looks: true, work: func(ctx context.Context, o *object) (*pending, error) {
+		if o.live == nil {
+			return o.latest, nil
+		}
+		if t.files {
+			if _, err := o.fileTable(ctx); err != nil {
+				return o.latest, err
+			}
+		}
+		l = o.live.copy()
+		return o.latest, nil
+	}})
+	return l, err
+}
+
+// copyCold gives what storage has.
+func (t *trial) copyCold(name id.Object) (*live, error) {
+	stored, err := t.Store.Load(t.ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	l := newLive(stored)
+	if t.files {
+		l.files, err = (&object{d: t.of, id: name}).loadFiles(t.ctx)
+	}
+	return l, err
+}
+
+// roomForObject says why a trial cannot copy one more object: all that it has called stay warm.
+func (t *trial) roomForObject() error {
+	limit := t.of.Limits.Warm
+	if t.runs.Load().Warm <= limit {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.failed = errs.New(errs.Limit, "trial_limit", "The objects that a trial calls may take %d MiB of memory.", limit>>20)
+	return t.failed
+}
+
+// maxTrialBytes is what a trial may write in all.
+const maxTrialBytes = 64 << 20
+
+// hold takes room for so many bytes. The caller holds t.mu.
+func (t *trial) hold(size int) error {
+	if t.bytes+size > maxTrialBytes {
+		t.failed = errs.New(errs.Limit, "trial_limit", "A trial may write %d MiB in all, since all of it is kept in memory.", maxTrialBytes>>20)
+		return t.failed
+	}
+	t.bytes += size
+	return nil
+}
+
+// fileReplaced is the code of the error of a trial that found another file than that of the copy.
+const fileReplaced = "file_replaced"
+
+// otherFile is the error of whoever finds another content of a file than the object has.
+func (t *trial) otherFile(name string) error {
+	if t == nil {
+		return errs.New(errs.Corrupt, "", "The storage has another file %q than the object.", name)
+	}
+	return t.anew("Another call has replaced the file %q during the trial; try again.", name)
+}
+
+// anew ends this attempt, so that the trial begins again.
+func (t *trial) anew(format string, args ...any) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.failed = errs.New(errs.Unavailable, fileReplaced, format, args...)
+	return t.failed
+}
+
+// Up implements Store.
+func (t *trial) Up() bool { return true }
+
+// Begin implements Store.
+func (t *trial) Begin(commits []storage.Commit, done func([]error)) {
+	results := make([]error, len(commits))
+	t.mu.Lock()
+	for i := range commits {
+		if results[i] = t.hold(sizeOf(&commits[i])); results[i] == nil {
+			t.commits = append(t.commits, commits[i])
+		}
+	}
+	t.mu.Unlock()
+	done(results)
+}
+
+// WriteFile implements Store.
+func (t *trial) WriteFile(_ context.Context, _ id.Object, r io.Reader) (storage.Upload, error) {
+	data, err := io.ReadAll(io.LimitReader(r, maxTrialBytes+1))
+	if err != nil {
+		return storage.Upload{}, err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	u := storage.Upload{ID: fmt.Sprintf("trial-%d", len(t.uploads)), Size: int64(len(data)), Hash: storage.Hash(data)}
+	if err := t.hold(len(data)); err != nil {
+		return u, err
+	}
+	t.uploads[u.ID] = data
+	return u, nil
+}
+
+// ReadUpload implements Store.
+func (t *trial) ReadUpload(ctx context.Context, object id.Object, upload string) (storage.Upload, io.ReadCloser, error) {
+	t.mu.Lock()
+	data, made := t.uploads[upload]
+	t.mu.Unlock()
+	if !made {
+		return t.Store.ReadUpload(ctx, object, upload)
+	}
+	return storage.Upload{ID: upload, Size: int64(len(data)), Hash: storage.Hash(data)}, io.NopCloser(bytes.NewReader(data)), nil
+}
+
+// DropUpload implements Store. Those that came with the call are dropped by who made them.
+func (t *trial) DropUpload(context.Context, id.Object, string) error { return nil }
+
+// Files implements Store. It is asked if the copies have no lists of files, and begins the trial anew with them: a list that is read
+// later may not fit the state.
+func (t *trial) Files(context.Context, storage.FilesQuery) ([]storage.File, error) {
+	return nil, t.anew("The copies of this trial have no files.")
+}
+
+// ReadFile implements Store.
+func (t *trial) ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
+	t.mu.Lock()
+	f, changed := t.fileOf(object, name)
+	t.mu.Unlock()
+	if !changed {
+		return t.Store.ReadFile(ctx, object, name, from)
+	}
+	if f.Deleted {
+		return storage.File{}, nil, noSuchFile(name)
+	}
+	_, r, err := t.ReadUpload(ctx, object, f.Upload)
+	if err == nil {
+		_, err = io.CopyN(io.Discard, r, from)
+	}
+	return f.File, r, err
+}
+
+// fileOf gives the last change of a file. The caller holds t.mu.
+func (t *trial) fileOf(object id.Object, name string) (storage.FileChange, bool) {
+	for _, c := range slices.Backward(t.commits) {
+		for _, f := range c.Files {
+			if c.Object == object && f.Name == name {
+				return f, true
+			}
+		}
+	}
+	return storage.FileChange{}, false
+}
+
+// Do implements Options.Outgoing: nothing leaves.
+func (t *trial) Do(_ context.Context, r *outgoing.Request) outgoing.Response {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if len(t.replies) == 0 {
+		t.asks = cmp.Or(t.asks, r)
+		return outgoing.Response{}
+	}
+	reply := t.replies[0]
+	t.replies, reply.URL = t.replies[1:], r.URL.String()
+	return reply
+}
+
+// over says why the trial is over; nil if it goes on.
+func (t *trial) over() error {
+	if t == nil {
+		return nil
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.asks == nil {
+		return nil
+	}
+	return errs.New(errs.Conflict, "reply_needed", "The script asks %s %s, and a trial sends nothing: say what the answer is.", t.asks.Method, t.asks.URL.String())
+}
+
+func (t *trial) open(object id.Object, f *storage.File, from int64) (io.ReadCloser, error) {
+	now, r, err := t.ReadFile(context.Background(), object, f.Name, from)
+	if err == nil && now.Hash != f.Hash {
+		_ = r.Close() // nothing was read
+		return nil, t.otherFile(f.Name)
+	}
+	return r, err
+}
+
+// end waits for what still runs, and closes all VMs.
+func (t *trial) end() {
+	_ = t.runs.Close(context.Background()) // which has no end
+	for _, o := range t.runs.objects {
+		o.mu.Lock()
+		o.dropVM()
+		o.changed() // which closes the others
+		o.mu.Unlock()
+	}
 }

@@ -10,11 +10,11 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var (
-	benign     = tests.Count("benign", 20, benignInputs, "inputs of TestBenign for each function")
+	benign     = testenv.Count("benign", 20, benignInputs, "inputs of TestBenign for each function")
 	benignSeed = flag.Uint64("benign-seed", 0, "of the inputs of TestBenign, 0 for another one each time")
 )
 

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -59,7 +59,7 @@ func TestSourceErrors(t *testing.T) {
 		}
 		e := errs.From(err)
 		if e == nil || e.Kind != errs.Source || e.Line != c.line || !strings.Contains(e.Message, c.message) {
-			t.Errorf("%s\n got %+v\nwant %q at line %d", host.Clip(c.source, 80), e, c.message, c.line)
+			t.Errorf("%s\n got %+v\nwant %q at line %d", textutil.Clip(c.source, 80), e, c.message, c.line)
 		}
 	}
 	if _, err := Compile(make([]byte, MaxSource+1)); !errs.Is(err, errs.Source) || errs.From(err).Code != "source_too_large" {

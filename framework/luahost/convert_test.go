@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/luahost/luavalue"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -45,7 +45,7 @@ func TestNumberText(t *testing.T) {
 		}
 	}
 	r, err := get(t, newFake(), "return 1250000.49, 200, { ['X-Number'] = 1250000.49 }")
-	if err != nil || string(r.Body) != "1250000.49" || !slices.Contains(r.Header, host.Field{Name: "X-Number", Value: "1250000.49"}) {
+	if err != nil || string(r.Body) != "1250000.49" || !slices.Contains(r.Header, model.Field{Name: "X-Number", Value: "1250000.49"}) {
 		t.Errorf("the answer is %s with %v, %v", r.Body, r.Header, err)
 	}
 	for body, text := range map[string]string{

@@ -8,7 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -16,7 +16,7 @@ import (
 func bake(t *testing.T, vm *VM, secure bool, sent string) (answer string, set []string, err *errs.Error) {
 	t.Helper()
 	r := request("GET")
-	r.Call.Secure, r.Call.IP, r.Call.Header = secure, netip.MustParseAddr("192.0.2.1"), []host.Field{{Name: "Cookie", Value: sent}}
+	r.Call.Secure, r.Call.IP, r.Call.Header = secure, netip.MustParseAddr("192.0.2.1"), []model.Field{{Name: "Cookie", Value: sent}}
 	res, failed := vm.Call(t.Context(), newFake(), r)
 	for _, f := range res.Header {
 		if f.Name == "Set-Cookie" {
@@ -73,7 +73,7 @@ func TestCookiesComeBack(t *testing.T) {
 	set, read := load(t, "function GET(_, call) call.cookies.x = call.headers.text end"), load(t, "function GET(_, call) return call.cookies.x end")
 	for _, text := range []string{"", "a b", ` "quoted" `, `{"cart":[1,2],"name":"Zoë; Söhne, \\ 100%"}`, "%41", "a=b&c+d/e==", "\x00\n\t\u2028", "%FF", "日本"} {
 		r := request("GET")
-		r.Call.Header = []host.Field{{Name: "Text", Value: text}}
+		r.Call.Header = []model.Field{{Name: "Text", Value: text}}
 		res, err := set.Call(t.Context(), newFake(), r)
 		if err != nil {
 			t.Errorf("%q: %v", text, err)
@@ -134,7 +134,7 @@ func TestCookiesEndWithTheCall(t *testing.T) {
 // TestClient: what the station knows of a client; nothing where another object calls.
 func TestClient(t *testing.T) {
 	vm := load(t, "function GET(_, call) call.cookies.a = call.cookies.a return { tostring(call.ip), tostring(call.host), tostring(call.secure) } end")
-	for want, c := range map[string]host.Call{
+	for want, c := range map[string]model.Call{
 		`["192.0.2.1","shop.example.com","true"]`: {Method: "GET", IP: netip.MustParseAddr("192.0.2.1"), Host: "shop.example.com", Secure: true},
 		`["192.0.2.1","","false"]`:                {Method: "GET", IP: netip.MustParseAddr("192.0.2.1")},
 		`["nil","nil","nil"]`:                     {Method: "GET"},

@@ -13,9 +13,9 @@ import (
 	"golang.org/x/crypto/argon2"
 	"pgregory.net/rapid"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // The vectors are those of FIPS 180-2, RFC 2202, RFC 4231 and RFC 4648.
@@ -140,7 +140,7 @@ func TestCryptoErrors(t *testing.T) {
 
 // TestCryptoIsCharged: the work of each function ends a call that repeats it.
 func TestCryptoIsCharged(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	limits := quick()
 	limits.Time = time.Minute // a busy machine may need more than a call has
 	ends := func(source, code string) {
@@ -238,7 +238,7 @@ func TestPasswordsOutOfBounds(t *testing.T) {
 	} {
 		r, err := get(t, newFake(), "local ok, why = crypto.verify_password('secret', '"+hash+"') return { tostring(ok), why }")
 		if err != nil || !strings.HasPrefix(string(r.Body), `["nil","the hash`) || !strings.Contains(string(r.Body), text) {
-			t.Errorf("%s: got %s, %v", host.Clip(hash, 80), r.Body, err)
+			t.Errorf("%s: got %s, %v", textutil.Clip(hash, 80), r.Body, err)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"pgregory.net/rapid"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -85,7 +85,7 @@ func TestCSVRoundTrip(t *testing.T) {
 			t.Fatal(err)
 		}
 		r := request("GET")
-		r.Call.Query = []host.Field{{Name: "rows", Value: string(text)}, {Name: "separator", Value: rapid.SampledFrom([]string{",", ";", "\t", "é"}).Draw(t, "separator")}}
+		r.Call.Query = []model.Field{{Name: "rows", Value: string(text)}, {Name: "separator", Value: rapid.SampledFrom([]string{",", ";", "\t", "é"}).Draw(t, "separator")}}
 		answer, err := vm.Call(t.Context(), newFake(), r)
 		if err != nil {
 			t.Fatal(err)

@@ -7,10 +7,10 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/host"
 	"github.com/dbbasic/station/framework/luahost/compile"
-	"github.com/dbbasic/station/framework/luahost/engine"
-	"github.com/dbbasic/station/framework/luahost/luavalue"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -43,7 +43,7 @@ func (vm *VM) checkErrorPage() error {
 
 // FillErrorPage fills a template as html.render does, under the limits of a call. Errors: errs.Script, errs.Limit, errs.Timeout; errs.Busy
 // (station_memory).
-func FillErrorPage(template string, values []host.Field, limits Limits) ([]byte, error) {
+func FillErrorPage(template string, values []model.Field, limits Limits) ([]byte, error) {
 	vm := engine.New(environment(), limits.Limits)
 	defer vm.Close()
 	vm.Begin(context.Background(), nil)

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -36,7 +36,7 @@ func TestErrorPage(t *testing.T) {
 
 // TestFillErrorPage: values are escaped, and what a page costs is bounded.
 func TestFillErrorPage(t *testing.T) {
-	message := []host.Field{{Name: "message", Value: "<b>" + strings.Repeat("x", 1000)}}
+	message := []model.Field{{Name: "message", Value: "<b>" + strings.Repeat("x", 1000)}}
 	if page, err := FillErrorPage("<p>{{message}}{{none}}", message, quick()); err != nil || string(page) != "<p>&lt;b&gt;"+message[0].Value[3:] {
 		t.Errorf("got %.100s, %v", page, err)
 	}

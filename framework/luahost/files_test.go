@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -58,7 +58,7 @@ func (f *fakeFiles) PutFile(ctx context.Context, name, media, data string) (stor
 	return f.files[name], f.enter(ctx)
 }
 
-func (f *fakeFiles) PutUpload(ctx context.Context, name, media string, u host.Uploaded) (storage.File, error) {
+func (f *fakeFiles) PutUpload(ctx context.Context, name, media string, u model.Uploaded) (storage.File, error) {
 	data, ok := f.uploads[u.Upload]
 	if !ok {
 		return storage.File{}, errors.New("no such upload")
@@ -121,7 +121,7 @@ func TestUploads(t *testing.T) {
 	o := newFake()
 	o.uploads = map[string]string{"u1": "one", "u2": "two", "u3": "three"}
 	r := request("POST")
-	r.Call.Uploads = []host.Uploaded{
+	r.Call.Uploads = []model.Uploaded{
 		{Field: "doc", Name: "old.txt", Type: "text/plain", Size: 3, Upload: "u1"},
 		{Field: "pic", Name: "c:\\x.png", Size: 5, Upload: "u3"},
 		{Field: "doc", Name: "new.txt", Type: "text/css", Size: 3, Upload: "u2"},

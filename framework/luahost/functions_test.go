@@ -7,7 +7,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/luahost/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
 )
 
 // each gives the name of each global, and of each field of a library.

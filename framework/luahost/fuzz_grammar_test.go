@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // steered is the fuzzer's bytes as a source of choices, one byte for each, so
@@ -161,12 +161,12 @@ func (w *writer) expand(placeholder byte, levels int) string {
 
 // TestGrammar: what the grammar makes is Lua, and uses every function there is.
 func TestGrammar(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))
 	number := 300
-	if tests.All() {
+	if testenv.All() {
 		number = 1000
 	}
 	// By chance so many programs may lack a function. A hundred times as many do not.

@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 var (
-	programs    = tests.Count("programs", 30, programsDrawn, "random programs of TestPrograms; TestLikeLua and TestGotoLikeLua take more")
+	programs    = testenv.Count("programs", 30, programsDrawn, "random programs of TestPrograms; TestLikeLua and TestGotoLikeLua take more")
 	programSeed = flag.Uint64("program-seed", 0, "of the programs of these, 0 for another one each time")
 )
 
@@ -35,7 +35,7 @@ func (n *nursery) survive(t *testing.T, source string) report {
 // an answer or an error that is known, and the child lives on, no larger than
 // its limits make it.
 func FuzzProgram(f *testing.F) {
-	tests.Plain(f)
+	testenv.Plain(f)
 	if attacks, near := hostileScripts(f); flag.Lookup("test.fuzz").Value.String() != "" { // else TestHostileScripts and TestNearScripts run them
 		for _, s := range slices.Concat(attacks, near) {
 			f.Add(true, []byte(s.Source))

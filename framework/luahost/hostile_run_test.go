@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // staging is an Object that counts what a call writes, as a station does.
@@ -62,7 +62,7 @@ func attack(s hostileScript, limits Limits) (code string, err error) {
 }
 
 var (
-	hostiles    = tests.Count("hostile", 6, hostilesDrawn, "scripts of TestHostileScripts, drawn; 0 for all")
+	hostiles    = testenv.Count("hostile", 6, hostilesDrawn, "scripts of TestHostileScripts, drawn; 0 for all")
 	hostileSeed = flag.Uint64("hostile-seed", 0, "of the draw, 0 for another one each time")
 )
 
@@ -99,12 +99,12 @@ func TestHostileScripts(t *testing.T) {
 			code, err := attack(s, limits)
 			took := time.Since(began)
 			late := code == "time_limit" && strings.HasPrefix(s.Name, "load_") // the second of a load came first
-			for tries := 1; late && !tests.Race && tries < 5; tries++ {        // as it may on a busy machine, now and then
+			for tries := 1; late && !testenv.Race && tries < 5; tries++ {      // as it may on a busy machine, now and then
 				began = time.Now()
 				code, err = attack(s, limits)
 				took, late = time.Since(began), code == "time_limit"
 			}
-			late = late && tests.Race
+			late = late && testenv.Race
 			if !s.wants(code) && !late {
 				t.Errorf("ended with %q (%.200v), want %s", code, err, strings.Join(s.Codes, " or "))
 			}
@@ -122,11 +122,11 @@ func TestHostileScripts(t *testing.T) {
 // TestNearScripts runs what stays just below each limit, with a station's limits
 // but for the time.
 func TestNearScripts(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	limits := DefaultLimits()
 	limits.Time = time.Minute
 	_, near := hostileScripts(t)
-	for _, s := range tests.Some(near, 2) {
+	for _, s := range testenv.Some(near, 2) {
 		t.Run(s.Name, func(t *testing.T) {
 			began := time.Now()
 			if _, err := attack(s, limits); err != nil {

@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestHostile(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	ones := strings.Repeat("1,", 150) // fills the stack in few steps
 	goroutines := runtime.NumGoroutine()
 	for _, c := range []struct{ body, code string }{
@@ -59,7 +59,7 @@ func TestHostile(t *testing.T) {
 	} {
 		r, err := get(t, newFake(), c.body)
 		if err == nil && c.code != "" {
-			t.Errorf("%s\n got %q, want %s", c.body, host.Clip(string(r.Body), 100), c.code)
+			t.Errorf("%s\n got %q, want %s", c.body, textutil.Clip(string(r.Body), 100), c.code)
 		}
 		if err != nil && (err.Kind == errs.Internal || c.code != "" && err.Code != c.code) {
 			t.Errorf("%s\n got %v %v, want %s", c.body, err.Kind, err, c.code)
@@ -68,7 +68,7 @@ func TestHostile(t *testing.T) {
 			t.Errorf("%s\n got line %d (%s)", c.body, err.Line, err.Traceback)
 		}
 	}
-	for end := time.Now().Add(tests.Patience); runtime.NumGoroutine() > goroutines; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testenv.Patience); runtime.NumGoroutine() > goroutines; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("%d goroutines before, %d after", goroutines, runtime.NumGoroutine())
 		}

@@ -8,7 +8,7 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -169,7 +169,7 @@ func TestHTMLRenderEscapes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		v := rapid.StringMatching(`[<>&"'a-z;#0-9é{}]*`).Draw(t, "v")
 		r := request("GET")
-		r.Call.Query = []host.Field{{Name: "v", Value: v}}
+		r.Call.Query = []model.Field{{Name: "v", Value: v}}
 		answer, err := vm.Call(context.Background(), newFake(), r)
 		if err != nil {
 			t.Fatal(err)

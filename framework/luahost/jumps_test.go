@@ -6,7 +6,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // jumpFirst are statements, which end, whose code begins with a jump or could. In
@@ -37,7 +37,7 @@ var loops = []string{
 // The judge is the library, which compiles the same well where nothing leads back to
 // a jump: there a call without effect stands in front of every statement.
 func TestJumps(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	const frame = `local x, n, t, out = 4, 3, { calls = 0 }, {} -- the library closes locals too soon at a goto, so those captured do not change
 		local function say(v) out[#out + 1] = tostring(v) end
 		local function more() t.calls = t.calls + 1 return t.calls < 3 end
@@ -45,7 +45,7 @@ func TestJumps(t *testing.T) {
 		local y
 		%
 		return table.concat(out, ",")`
-	for _, loop := range tests.Some(loops, 5) {
+	for _, loop := range testenv.Some(loops, 5) {
 		for _, outer := range []string{"LOOP", "for i = 1, 2 do t.calls = 0 LOOP end", "while x do LOOP x = nil end", "repeat LOOP until true"} {
 			for _, statement := range jumpFirst {
 				program := func(before string) string {

@@ -3,13 +3,13 @@ package luahost
 import (
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestLargeKeys: a large number as a key costs what a text costs, whoever sends it.
 func TestLargeKeys(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	for _, c := range [][2]string{
 		{"local seen = {} for id = 5012345, 5022345 do seen[id] = true end return tostring(seen[5012345]) .. tostring(seen[5]) .. #seen", "truenil0"},
 		{"local t = { 1, 2 } t[1048575], t[1048576] = 5, 6 return t[1048575] + t[1048576]", "11"},

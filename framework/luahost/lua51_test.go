@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // What these programs find, and what they leave.
@@ -83,7 +83,7 @@ func TestGotoLikeLua(t *testing.T) { likeLua(t, "lua5.2", gotoRules) }
 
 // likeLua compares what random programs print here and in an interpreter, and shows the shortest that differs.
 func likeLua(t *testing.T, interpreter string, rules map[byte]rule) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	number := max(500, programs())
 	random := drawn(t, number)
 	differ, shortest, difference := 0, "", ""

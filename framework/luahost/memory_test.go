@@ -8,9 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // inUse gives the bytes of everything alive in this process.
@@ -32,7 +33,7 @@ func spacious() Limits {
 
 // peak runs a GET with this body and gives what the process held more at most:
 // looked at now and then between two instructions, and where the call ended.
-func peak(t *testing.T, o *fake, body string) (more int64, r host.Result, err *errs.Error) {
+func peak(t *testing.T, o *fake, body string) (more int64, r model.Result, err *errs.Error) {
 	t.Helper()
 	vm := loadWith(t, "function GET(request, call) "+body+"\nend", spacious())
 	defer vm.Close()
@@ -53,7 +54,7 @@ func peak(t *testing.T, o *fake, body string) (more int64, r host.Result, err *e
 // big is a JSON text of about n bytes that becomes many small tables.
 func big(n int) string { return "[" + strings.Repeat("{},", n/3) + "{}]" }
 
-var bombsFlag = tests.Count("bombs", 1, bombsDrawn, "bombs of TestMemoryBombs, drawn; 0 for all")
+var bombsFlag = testenv.Count("bombs", 1, bombsDrawn, "bombs of TestMemoryBombs, drawn; 0 for all")
 
 // TestMemoryBombs: each ends with the named limit, before the process holds
 // four times the VM's budget; the script beside it stays just below and runs.
@@ -194,7 +195,7 @@ func TestMemoryBombs(t *testing.T) {
 			more, r, err := peak(t, o, c.bomb)
 			switch {
 			case err == nil:
-				t.Errorf("%s\n got %q, want %s", c.bomb, host.Clip(string(r.Body), 80), c.code)
+				t.Errorf("%s\n got %q, want %s", c.bomb, textutil.Clip(string(r.Body), 80), c.code)
 			case c.code != "" && err.CodeOf() != c.code:
 				t.Errorf("%s\n got %v (%s), want %s", c.bomb, err, err.CodeOf(), c.code)
 			case err.Line != 1 || c.code == "memory_limit" && !strings.Contains(err.Traceback, "script.lua:1: "):

@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -111,7 +111,7 @@ func TestCSVQuotes(t *testing.T) {
 func callWithText(t *testing.T, vm *VM, text string) []byte {
 	t.Helper()
 	r := request("GET")
-	r.Call.Query = []host.Field{{Name: "text", Value: base64.StdEncoding.EncodeToString([]byte(text))}}
+	r.Call.Query = []model.Field{{Name: "text", Value: base64.StdEncoding.EncodeToString([]byte(text))}}
 	result, err := vm.Call(t.Context(), newFake(), r)
 	if err != nil {
 		t.Fatalf("%q: %v", text, err)

@@ -9,8 +9,8 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestPattern(t *testing.T) {
@@ -84,10 +84,10 @@ func TestPatternErrors(t *testing.T) {
 // the meter. Each body ends with the limit that it breaks, soon after a
 // deadline of 50 ms or 1,000,000 steps, by itself, in pcall and in a coroutine.
 func TestHostileText(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	const a30 = `local a = ("a"):rep(30000) `
 	type attack struct{ body, code string }
-	for _, c := range tests.Some([]attack{
+	for _, c := range testenv.Some([]attack{
 		// Patterns that backtrack.
 		{a30 + `a:find(".-.-.-.-b")`, ""},
 		{a30 + `a:find(".*.*.*.*b")`, ""},
@@ -168,7 +168,7 @@ func TestHostileText(t *testing.T) {
 func hostileText(t *testing.T, body, code string, steps int64, limit time.Duration) {
 	t.Helper()
 	late := 500 * time.Millisecond
-	if !tests.All() {
+	if !testenv.All() {
 		late = slack
 	}
 	l, by := DefaultLimits(), "step_limit"

@@ -9,7 +9,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/luahost/compile"
-	"github.com/dbbasic/station/framework/luahost/luavalue"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
 // Limits of `object.redact`.

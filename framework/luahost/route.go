@@ -10,16 +10,17 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/luahost/engine"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
 	"github.com/dbbasic/station/framework/luahost/routes"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // find gives the function that answers a request, and whether the payload may name an action instead. Without either, at
 // is what else is known of the path. A function that is named like a method costs no look at the routes.
-func (vm *VM) find(c *host.Call) (fn *lua.LFunction, acts bool, at routes.Match) {
+func (vm *VM) find(c *model.Call) (fn *lua.LFunction, acts bool, at routes.Match) {
 	if c.Route == "" || c.Route == "/" {
 		fn, acts = vm.handlers[c.Method], c.Method == "POST" && len(vm.actions) > 0
 	}
@@ -34,7 +35,7 @@ func (vm *VM) find(c *host.Call) (fn *lua.LFunction, acts bool, at routes.Match)
 
 // lets reports whether a visitor may make a call. The kernel has asked that before, but of the version before this one if the
 // script was saved while the call waited.
-func (vm *VM) lets(c *host.Call) bool {
+func (vm *VM) lets(c *model.Call) bool {
 	if vm.public == nil {
 		if vm.public, _ = vm.Access(); vm.public == nil { // if it has no meaning, publish says so
 			vm.public = routes.Access{}
@@ -52,13 +53,13 @@ func (vm *VM) handler(pattern string) lua.LValue {
 }
 
 // withoutScript answers a request for which no function runs.
-func (vm *VM) withoutScript(c *host.Call, at routes.Match) (host.Result, error) {
+func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error) {
 	if at.Moved != "" {
 		to := at.Moved
 		if c.RawQuery != "" {
 			to += "?" + c.RawQuery
 		}
-		return host.Result{Status: http.StatusTemporaryRedirect, Header: []host.Field{{Name: "Location", Value: to}}}, nil
+		return model.Result{Status: http.StatusTemporaryRedirect, Header: []model.Field{{Name: "Location", Value: to}}}, nil
 	}
 	if text, ok := vm.handler(at.Pattern).(lua.LString); ok {
 		return vm.session.Text(at.Pattern, text), nil
@@ -67,16 +68,16 @@ func (vm *VM) withoutScript(c *host.Call, at routes.Match) (host.Result, error) 
 	methods := vm.methods(path)
 	switch {
 	case len(methods) == 0:
-		return host.Result{}, host.NoSuchPath(path)
+		return model.Result{}, model.NoSuchPath(path)
 	case c.Method != "OPTIONS":
-		return host.Result{}, vm.notAllowed(c, methods)
+		return model.Result{}, vm.notAllowed(c, methods)
 	}
 	if access, err := vm.Access(); err == nil && !c.Caller.Has(id.RoleOperator) { // who learns of public methods alone
 		if public := vm.session.Routes.Methods(path, access); len(public) > 0 {
 			methods = public
 		}
 	}
-	return host.Result{Status: http.StatusNoContent, Header: []host.Field{{Name: "Allow", Value: strings.Join(methods, ", ")}}}, nil
+	return model.Result{Status: http.StatusNoContent, Header: []model.Field{{Name: "Allow", Value: strings.Join(methods, ", ")}}}, nil
 }
 
 // Methods gives the HTTP methods that the object answers at "/", in a fixed order.
@@ -90,10 +91,10 @@ func (vm *VM) methods(path string) []string {
 	return list
 }
 
-func (vm *VM) notAllowed(c *host.Call, methods []string) *errs.Error {
+func (vm *VM) notAllowed(c *model.Call, methods []string) *errs.Error {
 	what, method := "The object", c.Method
 	if c.Route != "" && c.Route != "/" {
-		what = strconv.Quote(host.Clip(c.Route, 64))
+		what = strconv.Quote(textutil.Clip(c.Route, 64))
 	}
 	if !slices.Contains(routes.Methods, method) {
 		method = "this method"
@@ -101,14 +102,14 @@ func (vm *VM) notAllowed(c *host.Call, methods []string) *errs.Error {
 	e := errs.New(errs.MethodNotAllowed, "", "%s does not answer %s; it answers %s.%s", what, method, strings.Join(methods, ", "), vm.elsewhere(c))
 	if slices.Contains(methods, method) {
 		e = errs.New(errs.MethodNotAllowed, "", "The object answers POST with an action only, one of: %s.",
-			host.Clip(strings.Join(slices.Sorted(maps.Keys(vm.actions)), ", "), engine.MaxMessage/2))
+			textutil.Clip(strings.Join(slices.Sorted(maps.Keys(vm.actions)), ", "), engine.MaxMessage/2))
 	}
 	e.Allow = methods
 	return e
 }
 
 // elsewhere names the routes that have the method of a call, for operators.
-func (vm *VM) elsewhere(c *host.Call) string {
+func (vm *VM) elsewhere(c *model.Call) string {
 	var found []string
 	for _, pattern := range vm.session.Routes.Patterns {
 		if c.Caller.Has(id.RoleOperator) && strings.HasPrefix(pattern, c.Method+" ") {
@@ -118,5 +119,5 @@ func (vm *VM) elsewhere(c *host.Call) string {
 	if found == nil {
 		return ""
 	}
-	return " There is " + host.Clip(strings.Join(found, ", "), engine.MaxMessage/2) + "."
+	return " There is " + textutil.Clip(strings.Join(found, ", "), engine.MaxMessage/2) + "."
 }

@@ -7,19 +7,19 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
 // ask calls a path such as "GET /items/7?a=b" of a script.
-func ask(vm *VM, target string) (host.Result, *errs.Error) {
+func ask(vm *VM, target string) (model.Result, *errs.Error) {
 	method, path, _ := strings.Cut(target, " ")
 	r := request(method)
 	r.Call.Route, r.Call.RawQuery, _ = strings.Cut(path, "?")
 	if r.Call.RawQuery != "" {
-		r.Call.Query = []host.Field{{Name: "id", Value: "of the query"}}
+		r.Call.Query = []model.Field{{Name: "id", Value: "of the query"}}
 	}
 	res, err := vm.Call(context.Background(), newFake(), r)
 	return res, errs.From(err)
@@ -116,7 +116,7 @@ func TestTexts(t *testing.T) {
 		vm := load(t, `route("GET `+path+`", "some text")`)
 		for range 2 {
 			res, err := ask(vm, "GET "+strings.ReplaceAll(path, "{x...}", "y"))
-			if d := cmp.Diff(host.Result{Status: 200, Body: []byte("some text"), Header: []host.Field{
+			if d := cmp.Diff(model.Result{Status: 200, Body: []byte("some text"), Header: []model.Field{
 				{Name: "Content-Type", Value: want}, {Name: "Etag", Value: `"` + storage.Hash([]byte("some text")) + `"`},
 			}}, res); err != nil || d != "" {
 				t.Errorf("%s: %v\n%s", path, err, d)

@@ -8,11 +8,11 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost/compile"
-	"github.com/dbbasic/station/framework/luahost/engine"
-	"github.com/dbbasic/station/framework/luahost/luavalue"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model/jobs"
 )
 
 // maxSchedules is the most schedules that an object may have.
@@ -42,7 +42,7 @@ func (vm *VM) Schedules() (all []jobs.Schedule, err error) {
 			err = errors.New("is there twice")
 		}
 		if err != nil {
-			return nil, wrong("`object.schedules[%d]` %s", i, host.Clip(err.Error(), engine.MaxMessage))
+			return nil, wrong("`object.schedules[%d]` %s", i, textutil.Clip(err.Error(), engine.MaxMessage))
 		}
 		all = append(all, s)
 	}
@@ -74,7 +74,7 @@ func (vm *VM) schedule(v lua.LValue) (s jobs.Schedule, err error) {
 		}
 	}
 	if _, isFunction := vm.Globals.RawGetString(s.Run).(*lua.LFunction); !isFunction {
-		return s, fmt.Errorf("has run = %q, which is no global function", host.Clip(s.Run, 64))
+		return s, fmt.Errorf("has run = %q, which is no global function", textutil.Clip(s.Run, 64))
 	}
 	return s, s.Check()
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -35,7 +35,7 @@ func TestHelloWithLogging(t *testing.T) {
 	if got, want := answer(t, vm, o, r), `{"message":"Hello, anonymous!","status":"ok"}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}
-	r.Call.Query = []host.Field{{Name: "user_id", Value: "ada"}}
+	r.Call.Query = []model.Field{{Name: "user_id", Value: "ada"}}
 	if got, want := answer(t, vm, o, r), `{"message":"Hello, ada!","status":"ok"}`; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -9,9 +9,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // Tests run in the order in which they stand in the script, whatever their
@@ -106,7 +106,7 @@ func TestOutcomes(t *testing.T) {
 // A `fail` can be caught in the text of a test, and nowhere else: what a test
 // calls behaves as in a call.
 func TestOnlyTheTextOfATestCatchesFail(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	for _, body := range []string{
 		`local ok, e = pcall(POST) assert(not ok and e.status == 422 and e.code == "text_required" and e.message == "Send a text.")`,
 		`assert(not xpcall(POST, function(e) assert(e.code == "text_required") end))`,
@@ -153,7 +153,7 @@ func TestVMOfATestIsSpent(t *testing.T) {
 func TestTestsAreNotReachable(t *testing.T) {
 	source := `function POST() return "posted" end function test_it() state.set("touched", true) end `
 	r := request("POST")
-	r.Call.Query = []host.Field{{Name: "action", Value: "test_it"}}
+	r.Call.Query = []model.Field{{Name: "action", Value: "test_it"}}
 	for _, c := range []struct{ source, touched string }{{source, ""}, {source + `object = { actions = { "test_it" } }`, "true"}} {
 		o := newFake()
 		if _, err := load(t, c.source).Call(context.Background(), o, r); err != nil || o.state["touched"] != c.touched {

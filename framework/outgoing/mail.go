@@ -15,7 +15,7 @@ import (
 	gomail "github.com/wneessen/go-mail"
 	"golang.org/x/net/idna"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -109,7 +109,7 @@ func address(text string) (*mail.Address, error) {
 			return a, nil
 		}
 	}
-	return nil, fmt.Errorf("%q; an address is like ann@example.com or Ann <ann@example.com>", host.Clip(text, 100))
+	return nil, fmt.Errorf("%q; an address is like ann@example.com or Ann <ann@example.com>", textutil.Clip(text, 100))
 }
 
 func hasControl(s string) bool {

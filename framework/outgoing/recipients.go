@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -62,7 +62,7 @@ func (s server) outcome(m Mail, result func(to string) error) error {
 			m.Progress.Delivered = append(m.Progress.Delivered, to)
 			continue
 		}
-		reason := host.Clip(s.hide(err.Error()), maxExcerpt)
+		reason := textutil.Clip(s.hide(err.Error()), maxExcerpt)
 		if errors.As(err, new(rejection)) {
 			rejected[to] = reason
 		} else {

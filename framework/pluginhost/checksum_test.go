@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/pluginhost"
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // pinned is a plugin that runs a copy of this program, at a path of its own,
@@ -116,7 +116,7 @@ func TestProgramThatIsNoFile(t *testing.T) {
 				if err == nil || !strings.Contains(err.Error(), path+" is no program") {
 					t.Errorf("%s with the checksum %q gives %v", path, checksum, err)
 				}
-			case <-time.After(tests.Patience):
+			case <-time.After(testenv.Patience):
 				t.Fatalf("%s with the checksum %q is still being read", path, checksum)
 			}
 		}

@@ -18,12 +18,12 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/pluginhost"
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // config is what most storage plugins of the tests are told. TestMain adds a data folder.
@@ -106,7 +106,7 @@ func freeze(t *testing.T, pid int) {
 
 func until(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(tests.Patience); !ok(); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("this did not happen: %s", what)
 		}
@@ -215,7 +215,7 @@ func TestDeathDuringCommitIsUnknown(t *testing.T) {
 		if !errs.Is(err, errs.Unknown) {
 			t.Errorf("the commit gave %v, want kind %v", err, errs.Unknown)
 		}
-	case <-time.After(tests.Patience):
+	case <-time.After(testenv.Patience):
 		t.Fatal("the commit did not end")
 	}
 }
@@ -291,7 +291,7 @@ func TestStandardOutputIsDrained(t *testing.T) {
 		if err != nil || sup.Status().Restarts != 0 {
 			t.Errorf("the commit gives %v: %+v", err, sup.Status())
 		}
-	case <-time.After(tests.Patience):
+	case <-time.After(testenv.Patience):
 		t.Fatal("the commit does not end")
 	}
 }

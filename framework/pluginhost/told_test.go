@@ -16,7 +16,6 @@ import (
 	goplugin "github.com/hashicorp/go-plugin"
 
 	"github.com/dbbasic/station/framework/pluginhost"
-	"github.com/dbbasic/station/framework/tests"
 	clusterraft "github.com/dbbasic/station/plugins/cluster-raft"
 	"github.com/dbbasic/station/sdk"
 	"github.com/dbbasic/station/sdk/errs"
@@ -25,6 +24,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestMain lets the test binary be the plugins, and the kernel that is killed.
@@ -52,7 +52,7 @@ func testsWithData(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir) //nolint:errcheck // it is a temporary one
 	config.DataDir = filepath.Join(dir, "data")
-	return tests.Main(m, 16)
+	return testenv.Main(m, 16)
 }
 
 // behave is a storage plugin that behaves as it is told.

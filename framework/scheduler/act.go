@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/dispatch"
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -121,18 +121,18 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 		return away
 	}
 	now := s.runs.begin(object, &j, id.NewRequest(), false)
-	c := dispatch.JobCall(object, now.RequestID, &j, waits)
+	c := kernel.JobCall(object, now.RequestID, &j, waits)
 	job := c.Job
 	job.Started = started
 	err := s.call(ctx, c)
-	defer func() { s.runs.end(now, !dispatch.JobWaits(job, err), err) }() // once it is stored what becomes of the job
+	defer func() { s.runs.end(now, !kernel.JobWaits(job, err), err) }() // once it is stored what becomes of the job
 	switch {
 	case err == nil:
 		return done
 	case !job.Began:
 		s.Log.Debug("jobs wait", "object", object, "job", j.Name, "error", err)
 		return stuck
-	case dispatch.JobWaits(job, err):
+	case kernel.JobWaits(job, err):
 		s.Log.Debug("a job waits", "object", object, "job", j.Name, "error", err)
 		return later
 	}
@@ -171,7 +171,7 @@ func isTemporary(err error) bool {
 }
 
 // call calls the function of a job. If ctx ends, a call that has begun goes on.
-func (s *Scheduler) call(ctx context.Context, c host.Call) error {
+func (s *Scheduler) call(ctx context.Context, c model.Call) error {
 	if err := s.notes.begin(c.Object, c.Job.Key); err != nil {
 		return errs.Wrap(errs.Unavailable, "scheduler", err, "The station cannot note that the job runs.")
 	}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/id"
 )
 

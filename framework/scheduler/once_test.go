@@ -12,21 +12,21 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/dispatch"
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/scheduler"
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var onceSeeds = tests.Count("once-seeds", 6, 40, "random histories in TestSideEffectsHappenOnce")
+var onceSeeds = testenv.Count("once-seeds", 6, 40, "random histories in TestSideEffectsHappenOnce")
 
 // planRunner executes a plan: a string with one letter for each step. Every POST has a label that names its call or job
 // attempt and its step, followed by a random and a state-derived value that would differ in a rerun.
@@ -57,7 +57,7 @@ function job(request, call) run(request.plan, request.label .. "#" .. call.job.a
 // twoStations runs the objects a and b on one station and c on another, with a partner and disks that misbehave.
 type twoStations struct {
 	post
-	dispatchers map[id.Station]*dispatch.Dispatcher
+	dispatchers map[id.Station]*kernel.Dispatcher
 	faulty      atomic.Bool
 
 	random *rand.Rand     // guarded by mu
@@ -77,7 +77,7 @@ func (w *twoStations) Home(object id.Object) id.Station {
 	return "s1"
 }
 
-func (w *twoStations) Forward(ctx context.Context, to id.Station, c host.Call) (host.Result, error) {
+func (w *twoStations) Forward(ctx context.Context, to id.Station, c model.Call) (model.Result, error) {
 	return w.dispatchers[to].Invoke(ctx, c)
 }
 
@@ -91,7 +91,7 @@ func (w *twoStations) Do(_ context.Context, r *outgoing.Request) outgoing.Respon
 	return outgoing.Response{Status: 200}
 }
 
-func (w *twoStations) start(t *testing.T, station id.Station, program dispatch.Program, objects ...id.Object) {
+func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Program, objects ...id.Object) {
 	memory := storagetest.NewMemory()
 	memory.OnCommit = func(context.Context, []storage.Commit) error {
 		time.Sleep(time.Duration(w.intN(5)) * time.Millisecond)
@@ -102,19 +102,19 @@ func (w *twoStations) start(t *testing.T, station id.Station, program dispatch.P
 	}
 	store := disk{&storagetest.Queued{Storage: memory.Open(t, plugin.Config{Station: station, DataDir: "d"})}}
 	s, log := scheduler.New(), slog.New(slog.DiscardHandler)
-	d := dispatch.New(dispatch.Options{
+	d := kernel.New(kernel.Options{
 		Station:  station,
 		Store:    store,
 		Others:   w,
 		Clock:    hlc.NewClock(time.Now, 0),
 		Log:      log,
-		Limits:   dispatch.DefaultLimits(),
+		Limits:   kernel.DefaultLimits(),
 		Jobs:     s,
 		Outgoing: w,
 	})
 	w.dispatchers[station] = d
 	for _, object := range objects {
-		d.Serve(object, dispatch.Source{Version: 1, Program: program})
+		d.Serve(object, kernel.Source{Version: 1, Program: program})
 	}
 	var running sync.WaitGroup
 	running.Go(func() {
@@ -139,7 +139,7 @@ func TestSideEffectsHappenOnce(t *testing.T) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := &twoStations{
-					dispatchers: map[id.Station]*dispatch.Dispatcher{},
+					dispatchers: map[id.Station]*kernel.Dispatcher{},
 					random:      rand.New(rand.NewPCG(uint64(seed), 1)),
 					posts:       map[string]int{},
 				}
@@ -171,11 +171,11 @@ func (w *twoStations) makeCalls(t *testing.T, random *rand.Rand) []plannedCall {
 		d := w.dispatchers[w.Home(object)]
 		all.Go(func() {
 			body := fmt.Appendf(nil, `{"plan": %q, "label": %q}`, c.plan, c.label)
-			_, c.err = d.Invoke(t.Context(), host.Call{Object: object, Method: "POST", Type: "application/json", Body: body})
+			_, c.err = d.Invoke(t.Context(), model.Call{Object: object, Method: "POST", Type: "application/json", Body: body})
 		})
 		if random.IntN(5) == 0 {
 			all.Go(func() { // it may time out behind the lock
-				_ = d.SetState(t.Context(), host.StateChange{Object: object, Key: "n", Value: fmt.Append(nil, 1000*i)})
+				_ = d.SetState(t.Context(), model.StateChange{Object: object, Key: "n", Value: fmt.Append(nil, 1000*i)})
 			})
 		}
 		time.Sleep(time.Duration(random.IntN(400)) * time.Millisecond)
@@ -190,7 +190,7 @@ func (w *twoStations) makeCalls(t *testing.T, random *rand.Rand) []plannedCall {
 func (w *twoStations) check(t *testing.T, calls []plannedCall) {
 	paid := map[string]bool{}
 	for _, object := range []id.Object{"a", "b", "c"} {
-		rows, _, err := w.dispatchers[w.Home(object)].State(t.Context(), host.StateQuery{Object: object, Prefix: "paid "})
+		rows, _, err := w.dispatchers[w.Home(object)].State(t.Context(), model.StateQuery{Object: object, Prefix: "paid "})
 		if err != nil {
 			t.Fatal(err)
 		}

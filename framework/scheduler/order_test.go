@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"
 )
@@ -214,7 +214,7 @@ func TestFailedJobsCountTowardTheState(t *testing.T) {
 			a.call("POST")
 			time.Sleep(time.Minute)
 		}
-		_, err := a.Invoke(t.Context(), host.Call{Object: "a", Method: "POST"})
+		_, err := a.Invoke(t.Context(), model.Call{Object: "a", Method: "POST"})
 		if err == nil || errs.From(err).CodeOf() != "state_limit" {
 			t.Errorf("got %v, want state_limit", err)
 		}

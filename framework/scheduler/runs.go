@@ -7,8 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -32,7 +33,7 @@ type runs struct {
 
 // run is one run of a job.
 type run struct {
-	host.JobRun
+	model.JobRun
 	object id.Object
 	sends  bool // something leaves the station, which nobody can take back
 }
@@ -45,8 +46,8 @@ func (r *run) size() int { return runSize + len(r.Key) + len(r.Name) + len(r.Doe
 
 // begin notes that a job begins; end or drop must follow.
 func (r *runs) begin(object id.Object, j *jobs.Job, requestID string, sends bool) *run {
-	one := &run{object: object, sends: sends, JobRun: host.JobRun{
-		Key: j.RunKey(), Name: j.Name, Does: host.Clip(j.Does(), errorSize), Due: j.Due, Attempt: j.Attempt(), Began: time.Now(), RequestID: requestID,
+	one := &run{object: object, sends: sends, JobRun: model.JobRun{
+		Key: j.RunKey(), Name: j.Name, Does: textutil.Clip(j.Does(), errorSize), Due: j.Due, Attempt: j.Attempt(), Began: time.Now(), RequestID: requestID,
 	}}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,7 +73,7 @@ func (r *runs) end(one *run, began bool, err error) {
 	}
 	one.Took = time.Since(one.Began)
 	if err != nil {
-		one.Error = host.Clip(errs.From(err).Text(), errorSize)
+		one.Error = textutil.Clip(errs.From(err).Text(), errorSize)
 	}
 	r.ended[one.object] = append(r.ended[one.object], r.all.PushBack(one))
 	r.bytes += one.size()
@@ -96,7 +97,7 @@ func (r *runs) forget(oldest *list.Element) {
 }
 
 // Runs gives the jobs of an object that run at this station, and how the last ones ended here, the newest first.
-func (s *Scheduler) Runs(object id.Object) (running, ended []host.JobRun) {
+func (s *Scheduler) Runs(object id.Object) (running, ended []model.JobRun) {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
 	for _, one := range s.runs.running[object] {
@@ -128,7 +129,7 @@ func (s *Scheduler) Sends(object id.Object, j jobs.Job) bool {
 }
 
 // Await waits until a run of a job has ended that began later than a time. ended is false if ctx ended before.
-func (s *Scheduler) Await(ctx context.Context, object id.Object, key string, since time.Time) (last host.JobRun, ended bool) {
+func (s *Scheduler) Await(ctx context.Context, object id.Object, key string, since time.Time) (last model.JobRun, ended bool) {
 	for {
 		s.runs.mu.Lock()
 		news := s.runs.news

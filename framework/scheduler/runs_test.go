@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )

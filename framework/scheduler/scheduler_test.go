@@ -15,18 +15,18 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/dispatch"
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/jobs"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/scheduler"
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // machine is what outlives a station: its disk, and what jobs have done elsewhere.
@@ -47,7 +47,7 @@ type run struct {
 	*machine
 	storage.Storage
 	queued   *storagetest.Queued
-	dispatch *dispatch.Dispatcher
+	dispatch *kernel.Dispatcher
 	loaded   map[id.Object]int
 	ended    atomic.Bool
 	killed   []byte // what the notes were then
@@ -67,9 +67,9 @@ func (m *machine) start(objects ...id.Object) *run {
 	}
 	s := scheduler.New()
 	log := slog.New(slog.NewTextHandler(m.t.Output(), nil))
-	r.dispatch = dispatch.New(dispatch.Options{Station: "s1", Store: r, Log: log, Limits: dispatch.DefaultLimits(), Clock: hlc.NewClock(time.Now, 0), Jobs: s})
+	r.dispatch = kernel.New(kernel.Options{Station: "s1", Store: r, Log: log, Limits: kernel.DefaultLimits(), Clock: hlc.NewClock(time.Now, 0), Jobs: s})
 	for _, o := range objects {
-		r.dispatch.Serve(o, dispatch.Source{Version: 1, Program: program{r}})
+		r.dispatch.Serve(o, kernel.Source{Version: 1, Program: program{r}})
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -123,7 +123,7 @@ func (r *run) Load(ctx context.Context, object id.Object) (storage.Object, error
 func (r *run) add(object id.Object, after time.Duration, function, name string) {
 	r.t.Helper()
 	body := fmt.Sprint(int64(after), " ", function, " ", name)
-	if _, err := r.dispatch.Invoke(r.t.Context(), host.Call{Object: object, Method: "POST", Body: []byte(body)}); err != nil {
+	if _, err := r.dispatch.Invoke(r.t.Context(), model.Call{Object: object, Method: "POST", Body: []byte(body)}); err != nil {
 		r.t.Fatal(err)
 	}
 }
@@ -131,7 +131,7 @@ func (r *run) add(object id.Object, after time.Duration, function, name string) 
 // done gives how often each job of an object has changed it.
 func (r *run) done(object id.Object) string {
 	r.t.Helper()
-	state, _, err := r.dispatch.State(r.t.Context(), host.StateQuery{Object: object})
+	state, _, err := r.dispatch.State(r.t.Context(), model.StateQuery{Object: object})
 	if err != nil {
 		r.t.Fatal(err)
 	}
@@ -145,7 +145,7 @@ func (r *run) done(object id.Object) string {
 // program is a script. Each job adds 1 to the key with its name, and then does what its function says.
 type program struct{ *run }
 
-func (p program) NewVM(func()) (dispatch.VM, error) { return p, nil }
+func (p program) NewVM(func()) (kernel.VM, error)   { return p, nil }
 func (program) HasSchedules() bool                  { return false }
 func (program) Recorded() bool                      { return true }
 func (program) Schedules() ([]jobs.Schedule, error) { return nil, nil }
@@ -153,38 +153,38 @@ func (program) Size() int                           { return 1 }
 func (program) Spent() bool                         { return false }
 func (program) Close()                              {}
 
-func (p program) Call(_ context.Context, o luahost.Object, r luahost.Request) (host.Result, error) {
+func (p program) Call(_ context.Context, o luahost.Object, r luahost.Request) (model.Result, error) {
 	j := r.Call.Job
 	if j == nil {
 		var after time.Duration
 		next := jobs.Job{Retries: 3}
 		if _, err := fmt.Sscan(string(r.Call.Body), (*int64)(&after), &next.Run, &next.Name); err != nil {
-			return host.Result{}, err
+			return model.Result{}, err
 		}
 		next.ID, next.Due = next.Name, time.Now().Add(after)
-		return host.Result{}, o.Schedule(next)
+		return model.Result{}, o.Schedule(next)
 	}
 	if p.ended.Load() {
-		return host.Result{}, errs.New(errs.Unavailable, "", "The station was killed.")
+		return model.Result{}, errs.New(errs.Unavailable, "", "The station was killed.")
 	}
 	p.mu.Lock()
 	p.ran[j.Name] = append(p.ran[j.Name], time.Now())
 	p.mu.Unlock()
 	value, _ := o.Get(j.Name)
 	if err := o.Set(j.Name, append(slices.Clone(value), '1')); err != nil {
-		return host.Result{}, err
+		return model.Result{}, err
 	}
 	switch j.Run {
 	case "slow":
 		time.Sleep(time.Second)
 	case "fail":
-		return host.Result{}, errs.New(errs.Script, "", "no")
+		return model.Result{}, errs.New(errs.Script, "", "no")
 	case "again":
-		return host.Result{}, o.Schedule(jobs.Job{Name: j.Name, ID: j.ID, Run: j.Run, Due: time.Now()})
+		return model.Result{}, o.Schedule(jobs.Job{Name: j.Name, ID: j.ID, Run: j.Run, Due: time.Now()})
 	case "kill":
 		p.kill()
 	}
-	return host.Result{}, nil
+	return model.Result{}, nil
 }
 
 // A job that kills the station is given up. Those that ran beside it have changed their objects once, and so have all others.
@@ -219,7 +219,7 @@ func TestKillingJob(t *testing.T) {
 	})
 }
 
-var startObjects = tests.Count("start-objects", 1000, 100_000, "objects of TestStartReadsFew")
+var startObjects = testenv.Count("start-objects", 1000, 100_000, "objects of TestStartReadsFew")
 
 // Only objects that have something to do are read.
 func TestStartReadsFew(t *testing.T) {
@@ -304,7 +304,7 @@ func TestOutOfService(t *testing.T) {
 		if asked := m.asked.Load(); asked > 100 {
 			t.Errorf("the station has looked %d times in an hour", asked)
 		}
-		r.dispatch.Serve("a", dispatch.Source{Version: 1, Program: program{r}})
+		r.dispatch.Serve("a", kernel.Source{Version: 1, Program: program{r}})
 		time.Sleep(time.Minute)
 		if got := r.done("a"); got != "one 1" {
 			t.Errorf("back in service it has run %q", got)
@@ -355,7 +355,7 @@ func TestLostAnswer(t *testing.T) {
 		r := m.start("a")
 		time.Sleep(time.Second) // until it has listed what is due
 		lose.Store(true)
-		_, err := r.dispatch.Invoke(t.Context(), host.Call{Object: "a", Method: "POST", Body: fmt.Append(nil, int64(time.Minute), " count one")})
+		_, err := r.dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "POST", Body: fmt.Append(nil, int64(time.Minute), " count one")})
 		if !errs.Is(err, errs.Unknown) {
 			t.Fatal(err)
 		}

@@ -9,18 +9,18 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/dispatch"
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/scheduler"
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 type script struct{ *luahost.Program }
@@ -28,7 +28,7 @@ type script struct{ *luahost.Program }
 func (script) HasSchedules() bool { return false }
 func (script) Recorded() bool     { return true }
 
-func (s script) NewVM(pass func()) (dispatch.VM, error) {
+func (s script) NewVM(pass func()) (kernel.VM, error) {
 	return s.Program.NewVM(luahost.DefaultLimits(), pass)
 }
 
@@ -76,8 +76,8 @@ function GET() return tostring(state.get("worked")) end`
 
 // acting is an object that acts by itself, with what it sends through.
 type acting struct {
-	*dispatch.Dispatcher
-	source    dispatch.Source
+	*kernel.Dispatcher
+	source    kernel.Source
 	store     disk
 	scheduler *scheduler.Scheduler
 	call      func(method string) string
@@ -86,11 +86,11 @@ type acting struct {
 
 func act(t *testing.T, source string, sender scheduler.Sender) acting {
 	t.Helper()
-	limits := dispatch.DefaultLimits()
+	limits := kernel.DefaultLimits()
 	limits.Staged, limits.State = 256<<10, 1<<20 // small enough for tests to reach
 	store := disk{&storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}}
 	s, log := scheduler.New(), slog.New(slog.DiscardHandler)
-	d := dispatch.New(dispatch.Options{Station: "s1", Store: store, Clock: hlc.NewClock(time.Now, 0), Log: log, Limits: limits, Jobs: s, Outgoing: sender})
+	d := kernel.New(kernel.Options{Station: "s1", Store: store, Clock: hlc.NewClock(time.Now, 0), Log: log, Limits: limits, Jobs: s, Outgoing: sender})
 	t.Cleanup(func() {
 		if err := d.Close(context.Background()); err != nil {
 			t.Error(err)
@@ -101,7 +101,7 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 		t.Fatal(err)
 	}
 	p.Settings.Outgoing = outgoing.Settings{SMTP: "smtp://example.com", MailRate: 100}
-	served := dispatch.Source{Version: 1, Program: script{p}}
+	served := kernel.Source{Version: 1, Program: script{p}}
 	d.Serve("a", served)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -115,7 +115,7 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 	}
 	t.Cleanup(stop)
 	return acting{d, served, store, s, func(method string) string {
-		r, err := d.Invoke(context.Background(), host.Call{Object: "a", Method: method})
+		r, err := d.Invoke(context.Background(), model.Call{Object: "a", Method: method})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -170,7 +170,7 @@ func TestSend(t *testing.T) {
 
 func until(t *testing.T, what string, is func() bool) {
 	t.Helper()
-	for end := time.Now().Add(tests.Patience); !is(); time.Sleep(5 * time.Millisecond) {
+	for end := time.Now().Add(testenv.Patience); !is(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatalf("it never happens that %s", what)
 		}

@@ -19,13 +19,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const here id.Station = "st-1"
@@ -437,7 +437,7 @@ func crashRun(t testing.TB, seed uint64, at int, f fate, renamed map[string]int)
 
 var (
 	crashSeeds  = flag.Int("crash-seeds", 1, "workloads of TestCrashEverywhere")
-	crashEvery  = tests.Count("crash-every", 40, 4, "TestCrashEverywhere crashes at one operation of so many, drawn")
+	crashEvery  = testenv.Count("crash-every", 40, 4, "TestCrashEverywhere crashes at one operation of so many, drawn")
 	crashPoints = flag.Int("crash-points", 0, "crashes that TestCrashEverywhere must reach")
 )
 
@@ -445,7 +445,7 @@ var (
 // that was acknowledged is there, whole, and nothing else is; where commits are
 // not synced one by one, a power cut takes only the last of them.
 func TestCrashEverywhere(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	seeds := uint64(*crashSeeds)
 	runs, renamed := 0, map[string]int{}
 	for seed := range seeds {

@@ -13,12 +13,12 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var damageStride = tests.Count("damage-stride", 1009, 101, "TestEveryByte damages one byte of so many")
+var damageStride = testenv.Count("damage-stride", 1009, 101, "TestEveryByte damages one byte of so many")
 
 // stroke is one damage: a byte of a file changed, or the file cut before it.
 type stroke struct {
@@ -168,7 +168,7 @@ func (p *specimen) between(used []byte, from int) (keys []string) {
 // succeeds, every commit and line that does not hold the byte is there, what is lost is
 // reported, and the store goes on.
 func TestEveryByte(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	runs := 0
 	for _, journal := range []string{"pending", "carried", "single"} {
 		p := newSpecimen(t, journal)

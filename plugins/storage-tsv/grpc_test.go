@@ -3,12 +3,12 @@ package storagetsv
 import (
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestConformanceThroughGRPC(t *testing.T) {
-	tests.Checks(t, 3, checks)
+	testenv.Checks(t, 3, checks)
 	storagetest.Run(t, storagetest.ThroughGRPC(func(t *testing.T) storage.Storage { return newStore(t) }))
 }

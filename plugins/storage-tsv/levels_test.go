@@ -16,12 +16,12 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/text"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // put commits the keys of object a with the sequence as their value; a key that
@@ -296,12 +296,12 @@ func TestUnusableLevel(t *testing.T) {
 	}
 }
 
-var hotKey = tests.Count("hot-key", 5_000, 20_000, "times that TestHotKey increments its counter")
+var hotKey = testenv.Count("hot-key", 5_000, 20_000, "times that TestHotKey increments its counter")
 
 // TestHotKey increments one counter many times, a million in a soak: what is left
 // on disk is bounded by the figures, and not by the count.
 func TestHotKey(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	times := hotKey()
 	f := newFolder(t)
 	s := f.open()
@@ -398,7 +398,7 @@ func TestReadersAndMerges(t *testing.T) {
 		})
 	}
 	commits := uint64(200)
-	if tests.All() {
+	if testenv.All() {
 		commits = 600
 	}
 	for n := uint64(2); n < commits; n++ {
@@ -411,8 +411,8 @@ func TestReadersAndMerges(t *testing.T) {
 // TestStateProperty compares Load and State with a map, over random commits,
 // rounds, closes and kills.
 func TestStateProperty(t *testing.T) {
-	tests.Plain(t)
-	tests.Checks(t, 3, checks)
+	testenv.Plain(t)
+	testenv.Checks(t, 3, checks)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp(t.TempDir(), "")
 		if err != nil {

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/text"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // logged commits one entry with a message of so many bytes, at a time in seconds.
@@ -218,7 +218,7 @@ func TestReadersWhileFilesClose(t *testing.T) {
 		})
 	}
 	commits := 100
-	if tests.All() {
+	if testenv.All() {
 		commits = 400
 	}
 	n := uint64(0)

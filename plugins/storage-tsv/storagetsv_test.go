@@ -6,16 +6,16 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestContract holds unusual stores to the contract; TestConformanceThroughGRPC does one with the usual settings.
 func TestContract(t *testing.T) {
-	tests.Long(t)
-	tests.Checks(t, 3, checks)
+	testenv.Long(t)
+	testenv.Checks(t, 3, checks)
 	for name, open := range map[string]func(*testing.T) storage.Storage{
 		// A carrier that never rests, small segments, logs of many files, and merges all the time: reads meet
 		// rounds and checkpoints, and pages, cursors and times meet the ends of files.
@@ -37,7 +37,7 @@ func TestContract(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "Eager" { // which does the most at once
-				tests.Plain(t)
+				testenv.Plain(t)
 			}
 			storagetest.Run(t, open)
 		})

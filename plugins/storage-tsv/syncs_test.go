@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // syncSite is a place in the product where a sync is asked for.
@@ -275,8 +275,8 @@ func crashes(name string, n int, draw func(i int) (seed uint64, f fate, at int),
 // TestEverySyncCounts leaves out each sync of the product in turn: a test that
 // cuts the power must fail. What no test misses is no promise, and costs time.
 func TestEverySyncCounts(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t)
+	testenv.Plain(t)
+	testenv.Long(t)
 	began := time.Now()
 	sites := syncSites(t)
 	index := indexSites(t, sites)

@@ -13,9 +13,9 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/dbbasic/station/sdk/internal/clusterrpc"
-	"github.com/dbbasic/station/sdk/internal/relay"
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 	"github.com/dbbasic/station/sdk/internal/storagerpc"
+	"github.com/dbbasic/station/sdk/internal/transportrpc"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -33,25 +33,25 @@ var Handshake = goplugin.HandshakeConfig{
 // NewLink gives the two ends of the connection over which a kernel and one plugin
 // process exchange what is called all the time: the kernel's for Plugins, and the
 // one that the process gets, see LinkEnv.
-func NewLink() (kernel *net.UnixConn, plugin *os.File, err error) { return shim.NewLink() }
+func NewLink() (kernel *net.UnixConn, plugin *os.File, err error) { return pluginrpc.NewLink() }
 
 // Plugins are the kernel's sides of all contracts, by protocol version, for a plugin
 // process with the other end of the link. Sockets go into dir, a private folder.
 func Plugins(link *net.UnixConn, dir string) map[int]goplugin.PluginSet {
 	return map[int]goplugin.PluginSet{ProtocolVersion: {
-		storagerpc.PluginName: &storagerpc.Plugin{Link: link},
-		relay.PluginName:      &relay.Plugin{Link: link},
-		clusterrpc.PluginName: &clusterrpc.Plugin{Dir: dir},
+		storagerpc.PluginName:   &storagerpc.Plugin{Link: link},
+		transportrpc.PluginName: &transportrpc.Plugin{Link: link},
+		clusterrpc.PluginName:   &clusterrpc.Plugin{Dir: dir},
 	}}
 }
 
 type (
 	// Common is what the clients of all plugins have in common.
-	Common = shim.Base
+	Common = pluginrpc.Base
 	// StorageClient is what go-plugin gives for a storage.
 	StorageClient = storagerpc.Client
 	// TransportClient is what go-plugin gives for a transport.
-	TransportClient = relay.Client
+	TransportClient = transportrpc.Client
 	// ClusterClient is what go-plugin gives for a cluster plugin.
 	ClusterClient = clusterrpc.Client
 
@@ -62,7 +62,7 @@ type (
 )
 
 // DialOptions are the gRPC options of a kernel's connection to a plugin.
-func DialOptions() []grpc.DialOption { return shim.DialOptions() }
+func DialOptions() []grpc.DialOption { return pluginrpc.DialOptions() }
 
 // The environment variables with which the kernel names the files that it
 // passes to a plugin.
@@ -76,25 +76,25 @@ const (
 )
 
 // Peer passes requests on to another station.
-type Peer = relay.Peer
+type Peer = transportrpc.Peer
 
 // NewPeer gives the Peer over a connection at whose other end ServePeer answers, and which it takes
 // for itself. Streams opens a further connection to the same station, for a body or an answer that
 // is large or goes on; the other station gives it to Streams.Take.
 func NewPeer(link net.Conn, streams func(context.Context) (net.Conn, error)) *Peer {
-	return relay.NewPeer(link, streams)
+	return transportrpc.NewPeer(link, streams)
 }
 
 // Streams are the further connections that other stations open. One serves for all of them.
-type Streams = relay.Streams
+type Streams = transportrpc.Streams
 
 // NewStreams gives Streams that have none yet.
-func NewStreams() *Streams { return relay.NewStreams() }
+func NewStreams() *Streams { return transportrpc.NewStreams() }
 
 // ServePeer answers what a Peer passes on, until the link breaks. The error says why; it has
 // closed the link by then.
 func ServePeer(link net.Conn, streams *Streams, station http.Handler) error {
-	return relay.Serve(link, streams, station)
+	return transportrpc.Serve(link, streams, station)
 }
 
 // EncodeCommits gives commits as they travel to another station. What several calls gave stands for

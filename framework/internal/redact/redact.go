@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 )
 
 // Mask replaces a value that is not shown.
@@ -50,7 +50,7 @@ func isDocument(name string) bool {
 }
 
 // Fields returns masked copies of headers or form fields. It returns nil for a document that was sent as a form.
-func (n Names) Fields(fields []host.Field) []host.Field {
+func (n Names) Fields(fields []model.Field) []model.Field {
 	masked := slices.Clone(fields)
 	for i, f := range fields {
 		if isDocument(f.Name) {

@@ -10,8 +10,8 @@ import (
 	"github.com/agext/levenshtein"
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/luahost/luavalue"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
 // Fault is an instruction that failed.
@@ -53,7 +53,7 @@ func (f Fault) Explain(message string) string {
 func (f Fault) blame() string {
 	index, v := f.culprit()
 	if n := operandName(f.Proto, f.PC, index); n.kind != "" {
-		return fmt.Sprintf("%s '%s' (a %s value)", n.kind, host.Clip(n.text, 64), luavalue.TypeName(v))
+		return fmt.Sprintf("%s '%s' (a %s value)", n.kind, textutil.Clip(n.text, 64), luavalue.TypeName(v))
 	}
 	return fmt.Sprintf("a %s value", luavalue.TypeName(v))
 }

@@ -15,8 +15,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 	"github.com/yuin/gopher-lua/ast"
 
-	"github.com/dbbasic/station/framework/host"
-	"github.com/dbbasic/station/framework/luahost/luavalue"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -175,7 +175,7 @@ func (c *checker) texts(file string, all []File) (map[string]lua.LValue, error) 
 
 // textName gives the path of a text that begins with lib/, or the name of one of the script's own.
 func textName(file, name string) (string, error) {
-	shown := host.Clip(name, 64)
+	shown := textutil.Clip(name, 64)
 	switch {
 	case !fs.ValidPath(name) || name == "." || strings.ContainsFunc(name, func(r rune) bool { return r == '\\' || unicode.IsControl(r) }):
 		return "", fmt.Errorf("'%s' is no name of a file: write it as in \"page.html\" or \"lib/site.css\"", shown)

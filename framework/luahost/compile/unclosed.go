@@ -6,7 +6,7 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 	"github.com/yuin/gopher-lua/parse"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/internal/textutil"
 )
 
 // closers has what ends a block or a bracket, by what begins it.
@@ -88,7 +88,7 @@ func (o opening) unfit(token ast.Token, indent int) (line int, message string) {
 	case o.returned:
 		return token.Pos.Line, "this follows a `return`, which must be the last statement of its block"
 	case o.token == "{" && (token.Type == parse.TIdent || token.Type == parse.TString || token.Type == '[' || token.Type == '{'):
-		return token.Pos.Line, "a `,` is missing before '" + host.Clip(token.Str, 64) + "'"
+		return token.Pos.Line, "a `,` is missing before '" + textutil.Clip(token.Str, 64) + "'"
 	}
 	return 0, ""
 }

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 )
 
 // Methods are the HTTP methods that a script may answer, in the order of Allow.
@@ -93,7 +93,7 @@ func (t *Table) register(pattern string) (err error) {
 		found := w.(*finder)
 		found.answers = true
 		for _, name := range names {
-			found.values = append(found.values, host.Field{Name: name[1], Value: strings.ToValidUTF8(r.PathValue(name[1]), "\ufffd")})
+			found.values = append(found.values, model.Field{Name: name[1], Value: strings.ToValidUTF8(r.PathValue(name[1]), "\ufffd")})
 		}
 	})
 	return nil
@@ -107,9 +107,9 @@ func (t *Table) Has(pattern string) bool {
 
 // Match is what answers a request.
 type Match struct {
-	Pattern string       // of the route; empty if none answers
-	Values  []host.Field // what the wildcards of the pattern stand for; UTF-8
-	Moved   string       // the path, escaped, that the client should ask for instead: without "..", or with a slash at its end
+	Pattern string        // of the route; empty if none answers
+	Values  []model.Field // what the wildcards of the pattern stand for; UTF-8
+	Moved   string        // the path, escaped, that the client should ask for instead: without "..", or with a slash at its end
 }
 
 // Match finds the route for a path within the object, which is escaped. No route matches an ambiguous path; see isAmbiguous.
@@ -181,7 +181,7 @@ func clean(at string) string {
 // finder is the http.ResponseWriter of a look into a ServeMux.
 type finder struct {
 	answers bool
-	values  []host.Field
+	values  []model.Field
 	header  http.Header
 }
 

@@ -9,7 +9,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/host"
+	"github.com/dbbasic/station/framework/model"
 )
 
 // table has these patterns, and functions for these methods.
@@ -41,9 +41,9 @@ func TestMatch(t *testing.T) {
 		{shop, "HEAD /", Match{Pattern: "GET /{$}"}},
 		{shop, "POST /", Match{Pattern: "POST /{$}"}},
 		{shop, "PUT /", Match{}},
-		{shop, "GET /items/7", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "7"}}}},
-		{shop, "HEAD /items/a%252Fb%20c", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "a%2Fb c"}}}},
-		{shop, "GET /items/%2e%2e%2e", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "..."}}}},
+		{shop, "GET /items/7", Match{Pattern: "GET /items/{id}", Values: []model.Field{{Name: "id", Value: "7"}}}},
+		{shop, "HEAD /items/a%252Fb%20c", Match{Pattern: "GET /items/{id}", Values: []model.Field{{Name: "id", Value: "a%2Fb c"}}}},
+		{shop, "GET /items/%2e%2e%2e", Match{Pattern: "GET /items/{id}", Values: []model.Field{{Name: "id", Value: "..."}}}},
 		{shop, "GET /items/a%2Fb", Match{}},
 		{shop, "GET /items/a%2fb", Match{}},
 		{shop, "GET /items/%2e%2e", Match{}},
@@ -54,11 +54,11 @@ func TestMatch(t *testing.T) {
 		{shop, "GET /files/a%0D%0Ab", Match{}},
 		{shop, "GET /files/a%2Fb/../c", Match{}},
 		{shop, "GET /%2F", Match{}},
-		{shop, "GET /items/%FF", Match{Pattern: "GET /items/{id}", Values: []host.Field{{Name: "id", Value: "\ufffd"}}}},
+		{shop, "GET /items/%FF", Match{Pattern: "GET /items/{id}", Values: []model.Field{{Name: "id", Value: "\ufffd"}}}},
 		{shop, "GET /items/", Match{}},
 		{shop, "GET /items/7/", Match{}},
-		{shop, "POST /items/7/", Match{Pattern: "POST /{rest...}", Values: []host.Field{{Name: "rest", Value: "items/7/"}}}},
-		{shop, "GET /a%20b/x", Match{Pattern: "GET /a b/{größe}", Values: []host.Field{{Name: "größe", Value: "x"}}}},
+		{shop, "POST /items/7/", Match{Pattern: "POST /{rest...}", Values: []model.Field{{Name: "rest", Value: "items/7/"}}}},
+		{shop, "GET /a%20b/x", Match{Pattern: "GET /a b/{größe}", Values: []model.Field{{Name: "größe", Value: "x"}}}},
 		{shop, "GET //a%20b//x", Match{Pattern: "GET /a b/{größe}", Moved: "/a%20b/x"}},
 		{shop, "GET /admin", Match{Pattern: "GET /admin/", Moved: "/admin/"}},
 		{shop, "GET //x/../admin", Match{Pattern: "GET /admin/", Moved: "/admin/"}},

@@ -10,12 +10,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/dbbasic/station/sdk/cluster"
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
 // Client is the kernel's side of a cluster plugin, as long as its process lives.
 type Client struct {
-	shim.Base
+	pluginrpc.Base
 	Calls
 	conn *grpc.ClientConn
 	dir  string
@@ -30,7 +30,7 @@ var _ votingStore = (*Calls)(nil)
 // SetProcess has a process asked from now on, or none.
 func (c *Calls) SetProcess(process *Client) { c.process.Store(process) }
 
-const down = shim.Down("cluster")
+const down = pluginrpc.Down("cluster")
 
 func (c *Calls) conn() grpc.ClientConnInterface {
 	if p := c.process.Load(); p != nil {
@@ -41,12 +41,12 @@ func (c *Calls) conn() grpc.ClientConnInterface {
 
 // Change implements cluster.Store.
 func (c *Calls) Change(ctx context.Context, change cluster.Change) (cluster.Changed, error) {
-	return shim.Ask[cluster.Changed](ctx, c.conn(), service, "Change", change)
+	return pluginrpc.Ask[cluster.Changed](ctx, c.conn(), service, "Change", change)
 }
 
 // Watch implements cluster.Store. Its error is also that of a connection that broke.
 func (c *Calls) Watch(ctx context.Context, after uint64) (cluster.News, error) {
-	return shim.Ask[cluster.News](ctx, c.conn(), service, "Watch", after)
+	return pluginrpc.Ask[cluster.News](ctx, c.conn(), service, "Watch", after)
 }
 
 // Open implements cluster.Voters. The plugin gets connections until o.Network is closed. A plugin that
@@ -64,7 +64,7 @@ func (c *Calls) Open(ctx context.Context, o cluster.Open) error {
 	dials, err := net.ListenUnix("unix", &net.UnixAddr{Net: "unix", Name: opens.Dial})
 	if err == nil {
 		go serveDials(dials, o.Network)
-		_, err = shim.Ask[shim.Nothing](ctx, p.conn, service, "Open", opens)
+		_, err = pluginrpc.Ask[pluginrpc.Nothing](ctx, p.conn, service, "Open", opens)
 	}
 	end := func() {
 		if dials != nil {
@@ -85,11 +85,11 @@ func (c *Calls) Open(ctx context.Context, o cluster.Open) error {
 
 // Status implements cluster.Voters.
 func (c *Calls) Status(ctx context.Context) (cluster.Status, error) {
-	return shim.Ask[cluster.Status](ctx, c.conn(), service, "Status", shim.Nothing(false))
+	return pluginrpc.Ask[cluster.Status](ctx, c.conn(), service, "Status", pluginrpc.Nothing(false))
 }
 
 // Seat implements cluster.Voters.
 func (c *Calls) Seat(ctx context.Context, s cluster.Seat) error {
-	_, err := shim.Ask[shim.Nothing](ctx, c.conn(), service, "Seat", s)
+	_, err := pluginrpc.Ask[pluginrpc.Nothing](ctx, c.conn(), service, "Seat", s)
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/dbbasic/station/sdk/cluster"
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
 // PluginName is the name under which go-plugin knows a cluster plugin.
@@ -31,14 +31,14 @@ func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
 	if !ok {
 		return fmt.Errorf("%T does not implement cluster.Voters", p.Impl)
 	}
-	shim.RegisterBase(s, p.Impl)
+	pluginrpc.RegisterBase(s, p.Impl)
 	s.RegisterService(service, impl)
 	return nil
 }
 
 // GRPCClient gives a *Client.
 func (p *Plugin) GRPCClient(_ context.Context, _ *goplugin.GRPCBroker, conn *grpc.ClientConn) (any, error) {
-	c := &Client{Base: shim.NewBase(conn), conn: conn, dir: p.Dir}
+	c := &Client{Base: pluginrpc.NewBase(conn), conn: conn, dir: p.Dir}
 	c.SetProcess(c)
 	return c, nil
 }
@@ -57,18 +57,20 @@ type opening struct {
 }
 
 // service is cluster.Store and cluster.Voters over gRPC.
-var service = shim.Service(
+var service = pluginrpc.Service(
 	"station.Cluster",
-	shim.Handle("Change", votingStore.Change),
-	shim.Handle("Watch", votingStore.Watch),
-	shim.Handle("Open", open),
-	shim.Handle("Status", func(s votingStore, ctx context.Context, _ shim.Nothing) (cluster.Status, error) { return s.Status(ctx) }),
-	shim.Handle("Seat", func(s votingStore, ctx context.Context, seat cluster.Seat) (shim.Nothing, error) {
+	pluginrpc.Handle("Change", votingStore.Change),
+	pluginrpc.Handle("Watch", votingStore.Watch),
+	pluginrpc.Handle("Open", open),
+	pluginrpc.Handle("Status", func(s votingStore, ctx context.Context, _ pluginrpc.Nothing) (cluster.Status, error) {
+		return s.Status(ctx)
+	}),
+	pluginrpc.Handle("Seat", func(s votingStore, ctx context.Context, seat cluster.Seat) (pluginrpc.Nothing, error) {
 		return false, s.Seat(ctx, seat)
 	}),
 )
 
-func open(s votingStore, ctx context.Context, o opening) (shim.Nothing, error) {
+func open(s votingStore, ctx context.Context, o opening) (pluginrpc.Nothing, error) {
 	network, err := newNetwork(o.Dial, o.Accept)
 	if err != nil {
 		return false, err

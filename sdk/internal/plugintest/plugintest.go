@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
 // Connect serves a plugin and gives what the kernel's side of it gives at the other end, and
@@ -20,12 +20,12 @@ import (
 func Connect(t testing.TB, side func(link *net.UnixConn) goplugin.GRPCPlugin) (raw any, disconnect func()) {
 	t.Helper()
 	kernel, plugin := Link(t)
-	ln, server := bufconn.Listen(1<<20), shim.NewServer(nil)
+	ln, server := bufconn.Listen(1<<20), pluginrpc.NewServer(nil)
 	if err := side(plugin).GRPCServer(nil, server); err != nil {
 		t.Fatal(err)
 	}
 	go server.Serve(ln) //nolint:errcheck // it ends with disconnect
-	conn, err := grpc.NewClient("passthrough:plugin", append(shim.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	conn, err := grpc.NewClient("passthrough:plugin", append(pluginrpc.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))...)
 	if err != nil {
 		t.Fatal(err)
@@ -44,11 +44,11 @@ func Connect(t testing.TB, side func(link *net.UnixConn) goplugin.GRPCPlugin) (r
 // Link gives the two ends of a link.
 func Link(t testing.TB) (kernel, plugin *net.UnixConn) {
 	t.Helper()
-	kernel, f, err := shim.NewLink()
+	kernel, f, err := pluginrpc.NewLink()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if plugin, err = shim.OpenLink(f); err != nil {
+	if plugin, err = pluginrpc.OpenLink(f); err != nil {
 		t.Fatal(err)
 	}
 	return kernel, plugin

@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 	"pgregory.net/rapid"
 
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
 // anything makes values of any type, with times and numbers that a message can carry.
@@ -40,9 +40,9 @@ func RoundTrip[T any](t *testing.T, through func(T) T) {
 func Travels[T any](t *testing.T) {
 	t.Helper()
 	RoundTrip(t, func(v T) (out T) {
-		b, err := shim.Marshal(&v)
+		b, err := pluginrpc.Marshal(&v)
 		if err == nil {
-			err = shim.Unmarshal(b, &out)
+			err = pluginrpc.Unmarshal(b, &out)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -9,17 +9,17 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
 // Client is the kernel's side of a storage plugin, as long as its process lives.
 type Client struct {
-	shim.Base
+	pluginrpc.Base
 	Calls
 	conn   *grpc.ClientConn
-	commit *shim.Caller[[]storage.Commit, []result]
+	commit *pluginrpc.Caller[[]storage.Commit, []result]
 }
 
 var _ storage.Storage = (*Client)(nil)
@@ -56,7 +56,7 @@ func (c *Calls) alive() *Client {
 	return nil
 }
 
-const down = shim.Down("storage")
+const down = pluginrpc.Down("storage")
 
 func (c *Calls) conn() grpc.ClientConnInterface {
 	if p := c.alive(); p != nil {
@@ -67,24 +67,24 @@ func (c *Calls) conn() grpc.ClientConnInterface {
 
 // Boot implements storage.Storage.
 func (c *Calls) Boot(ctx context.Context) (storage.Boot, error) {
-	return shim.Ask[storage.Boot](ctx, c.conn(), service, "Boot", shim.Nothing(false))
+	return pluginrpc.Ask[storage.Boot](ctx, c.conn(), service, "Boot", pluginrpc.Nothing(false))
 }
 
 // Objects implements storage.Storage.
 func (c *Calls) Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error) {
-	return shim.Ask[[]storage.ObjectInfo](ctx, c.conn(), service, "Objects", q)
+	return pluginrpc.Ask[[]storage.ObjectInfo](ctx, c.conn(), service, "Objects", q)
 }
 
 // Sizes implements storage.Storage.
 func (c *Calls) Sizes(ctx context.Context, objects []id.Object) ([]int64, error) {
-	return shim.Ask[[]int64](ctx, c.conn(), service, "Sizes", objects)
+	return pluginrpc.Ask[[]int64](ctx, c.conn(), service, "Sizes", objects)
 }
 
 // Load implements storage.Storage.
 func (c *Calls) Load(ctx context.Context, object id.Object) (o storage.Object, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := shim.Open(ctx, c.conn(), service, "Load", object)
+	s, err := pluginrpc.Open(ctx, c.conn(), service, "Load", object)
 	if err == nil {
 		err = s.RecvMsg(&o)
 	}
@@ -96,32 +96,32 @@ func (c *Calls) Load(ctx context.Context, object id.Object) (o storage.Object, e
 	if errors.Is(err, io.EOF) {
 		return o, nil
 	}
-	return storage.Object{}, shim.FromStatus(err)
+	return storage.Object{}, pluginrpc.FromStatus(err)
 }
 
 // State implements storage.Storage.
 func (c *Calls) State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error) {
-	return shim.Ask[storage.StatePage](ctx, c.conn(), service, "State", q)
+	return pluginrpc.Ask[storage.StatePage](ctx, c.conn(), service, "State", q)
 }
 
 // Logs implements storage.Storage.
 func (c *Calls) Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error) {
-	return shim.Ask[storage.LogsPage](ctx, c.conn(), service, "Logs", q)
+	return pluginrpc.Ask[storage.LogsPage](ctx, c.conn(), service, "Logs", q)
 }
 
 // Versions implements storage.Storage.
 func (c *Calls) Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error) {
-	return shim.Ask[[]storage.Version](ctx, c.conn(), service, "Versions", q)
+	return pluginrpc.Ask[[]storage.Version](ctx, c.conn(), service, "Versions", q)
 }
 
 // Version implements storage.Storage.
 func (c *Calls) Version(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
-	return shim.Ask[storage.Version](ctx, c.conn(), service, "Version", versionQuery{object, number})
+	return pluginrpc.Ask[storage.Version](ctx, c.conn(), service, "Version", versionQuery{object, number})
 }
 
 // Files implements storage.Storage.
 func (c *Calls) Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error) {
-	return shim.Ask[[]storage.File](ctx, c.conn(), service, "Files", q)
+	return pluginrpc.Ask[[]storage.File](ctx, c.conn(), service, "Files", q)
 }
 
 // WriteFile implements storage.Storage.
@@ -131,7 +131,7 @@ func (c *Calls) WriteFile(ctx context.Context, object id.Object, r io.Reader) (s
 
 // DropUpload implements storage.Storage.
 func (c *Calls) DropUpload(ctx context.Context, object id.Object, upload string) error {
-	_, err := shim.Ask[shim.Nothing](ctx, c.conn(), service, "DropUpload", bytesQuery{Object: object, Name: upload})
+	_, err := pluginrpc.Ask[pluginrpc.Nothing](ctx, c.conn(), service, "DropUpload", bytesQuery{Object: object, Name: upload})
 	return err
 }
 
@@ -157,7 +157,7 @@ func (c *Calls) ReadFile(ctx context.Context, object id.Object, name string, fro
 
 // Export implements storage.Storage.
 func (c *Calls) Export(ctx context.Context, object id.Object) (io.ReadCloser, error) {
-	_, r, err := download[shim.Nothing](ctx, c, "Export", object)
+	_, r, err := download[pluginrpc.Nothing](ctx, c, "Export", object)
 	if err != nil {
 		return nil, err
 	}

@@ -8,25 +8,25 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
 // result is what became of a commit: nil where it is durable.
-type result = *shim.Failure
+type result = *pluginrpc.Failure
 
 // commit is storage.Storage's Commit, whose calls have a link for themselves.
-var commit = shim.Method[[]storage.Commit, []result]{
+var commit = pluginrpc.Method[[]storage.Commit, []result]{
 	Name: "storage.Commit", Ordered: true,
-	Req: shim.Format[[]storage.Commit]{Size: sizeOf, Append: appendCommits, Parse: DecodeCommits},
-	Result: shim.Format[[]result]{
+	Req: pluginrpc.Format[[]storage.Commit]{Size: sizeOf, Append: appendCommits, Parse: DecodeCommits},
+	Result: pluginrpc.Format[[]result]{
 		Size: func(results *[]result) int { return 16 + 8*len(*results) },
 		Append: func(b []byte, results *[]result) ([]byte, error) {
-			message, err := shim.Marshal(results)
+			message, err := pluginrpc.Marshal(results)
 			return append(b, message...), err
 		},
 		Parse: func(b []byte) (results []result, err error) {
-			err = shim.Unmarshal(b, &results)
+			err = pluginrpc.Unmarshal(b, &results)
 			return results, err
 		},
 	},
@@ -66,7 +66,7 @@ func (c *Calls) Begin(commits []storage.Commit, done func([]error)) {
 			err = errs.Wrap(errs.Unknown, "storage.Commit", nil, "The storage plugin answered %d results for %d commits.", len(results), len(commits))
 		}
 		if err != nil {
-			done(slices.Repeat([]error{shim.Lost(err, "storage.Commit")}, len(commits)))
+			done(slices.Repeat([]error{pluginrpc.Lost(err, "storage.Commit")}, len(commits)))
 			return
 		}
 		out := make([]error, len(results))
@@ -82,7 +82,7 @@ func (c *Calls) Begin(commits []storage.Commit, done func([]error)) {
 // answer serves Commit until the link breaks. It keeps the contract's promise that Commit
 // is called by one goroutine at a time: what arrives while a batch is being stored is in the next.
 func answer(link *net.UnixConn, impl storage.Storage) {
-	err := shim.AnswerTogether(link, &commit, func(batches [][]storage.Commit) [][]result {
+	err := pluginrpc.AnswerTogether(link, &commit, func(batches [][]storage.Commit) [][]result {
 		all := batches[0]
 		if len(batches) > 1 {
 			all = slices.Concat(batches...)
@@ -90,7 +90,7 @@ func answer(link *net.UnixConn, impl storage.Storage) {
 		results := make([]result, len(all))
 		for i, err := range store(context.Background(), impl, all) { // to its end: its outcome is unknown to a caller who has gone
 			if err != nil {
-				results[i] = shim.Fail(errs.From(err))
+				results[i] = pluginrpc.Fail(errs.From(err))
 			}
 		}
 		out := make([][]result, len(batches))
@@ -99,7 +99,7 @@ func answer(link *net.UnixConn, impl storage.Storage) {
 		}
 		return out
 	})
-	if !errors.Is(err, shim.ErrClosed) {
+	if !errors.Is(err, pluginrpc.ErrClosed) {
 		slog.Warn("no commits can come any more", "error", err) // the kernel ends the process
 	}
 }
@@ -108,7 +108,7 @@ func answer(link *net.UnixConn, impl storage.Storage) {
 func store(ctx context.Context, impl storage.Storage, all []storage.Commit) (results []error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err := shim.Panicked(commit.Name, r)
+			err := pluginrpc.Panicked(commit.Name, r)
 			results = slices.Repeat([]error{errs.Wrap(errs.Unknown, commit.Name, err, "The storage plugin panicked while storing.")}, len(all))
 		}
 	}()

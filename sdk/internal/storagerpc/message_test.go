@@ -9,8 +9,8 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 	"github.com/dbbasic/station/sdk/internal/plugintest"
-	"github.com/dbbasic/station/sdk/internal/shim"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -67,7 +67,7 @@ func TestDueAlone(t *testing.T) {
 	b := appendDue(nil, 1766492872000000)
 	var now rest
 	var older struct{ Working uint64 }
-	if err := errors.Join(shim.Unmarshal(b[1:], &now), shim.Unmarshal(b[1:], &older)); err != nil || now.Due != 1766492872000000 || int(b[0]) != len(b)-1 {
+	if err := errors.Join(pluginrpc.Unmarshal(b[1:], &now), pluginrpc.Unmarshal(b[1:], &older)); err != nil || now.Due != 1766492872000000 || int(b[0]) != len(b)-1 {
 		t.Errorf("%x reads as %+v, %v", b, now, err)
 	}
 }
@@ -96,7 +96,7 @@ func FuzzCommits(f *testing.F) {
 
 func TestResultsKeepEveryError(t *testing.T) {
 	want := &errs.Error{Kind: errs.OutOfSequence, Code: "c", Message: "m\xff", Status: 409, Line: 1, Traceback: "t", Allow: []string{"GET"}, RetryAfter: time.Second, Op: "o", Err: errors.New("why")}
-	b, err := commit.Result.Append(nil, &[]result{nil, shim.Fail(want)})
+	b, err := commit.Result.Append(nil, &[]result{nil, pluginrpc.Fail(want)})
 	if err != nil {
 		t.Fatal(err)
 	}

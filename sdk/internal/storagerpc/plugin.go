@@ -12,7 +12,7 @@ import (
 	goplugin "github.com/hashicorp/go-plugin"
 	"google.golang.org/grpc"
 
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -33,7 +33,7 @@ func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
 	if p.Link == nil {
 		return errors.New("the kernel passed no link to this storage")
 	}
-	shim.RegisterBase(s, p.Impl)
+	pluginrpc.RegisterBase(s, p.Impl)
 	s.RegisterService(service, p.Impl)
 	go answer(p.Link, p.Impl)
 	return nil
@@ -41,7 +41,7 @@ func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
 
 // GRPCClient gives a *Client.
 func (p *Plugin) GRPCClient(_ context.Context, _ *goplugin.GRPCBroker, conn *grpc.ClientConn) (any, error) {
-	c := &Client{Base: shim.NewBase(conn), conn: conn, commit: shim.NewCaller(p.Link, &commit)}
+	c := &Client{Base: pluginrpc.NewBase(conn), conn: conn, commit: pluginrpc.NewCaller(p.Link, &commit)}
 	c.SetProcess(c)
 	return c, nil
 }

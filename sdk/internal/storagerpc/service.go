@@ -7,7 +7,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/dbbasic/station/sdk/id"
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -31,36 +31,38 @@ type bytesQuery struct {
 var service = &grpc.ServiceDesc{
 	ServiceName: "station.Storage", HandlerType: (*storage.Storage)(nil),
 	Methods: []grpc.MethodDesc{
-		shim.Handle("Boot", func(s storage.Storage, ctx context.Context, _ shim.Nothing) (storage.Boot, error) { return s.Boot(ctx) }),
-		shim.Handle("Objects", storage.Storage.Objects),
-		shim.Handle("Sizes", storage.Storage.Sizes),
-		shim.Handle("State", storage.Storage.State),
-		shim.Handle("Logs", storage.Storage.Logs),
-		shim.Handle("Versions", storage.Storage.Versions),
-		shim.Handle("Version", func(s storage.Storage, ctx context.Context, q versionQuery) (storage.Version, error) {
+		pluginrpc.Handle("Boot", func(s storage.Storage, ctx context.Context, _ pluginrpc.Nothing) (storage.Boot, error) {
+			return s.Boot(ctx)
+		}),
+		pluginrpc.Handle("Objects", storage.Storage.Objects),
+		pluginrpc.Handle("Sizes", storage.Storage.Sizes),
+		pluginrpc.Handle("State", storage.Storage.State),
+		pluginrpc.Handle("Logs", storage.Storage.Logs),
+		pluginrpc.Handle("Versions", storage.Storage.Versions),
+		pluginrpc.Handle("Version", func(s storage.Storage, ctx context.Context, q versionQuery) (storage.Version, error) {
 			return s.Version(ctx, q.Object, q.Number)
 		}),
-		shim.Handle("Files", storage.Storage.Files),
-		shim.Handle("DropUpload", func(s storage.Storage, ctx context.Context, q bytesQuery) (shim.Nothing, error) {
+		pluginrpc.Handle("Files", storage.Storage.Files),
+		pluginrpc.Handle("DropUpload", func(s storage.Storage, ctx context.Context, q bytesQuery) (pluginrpc.Nothing, error) {
 			return false, s.DropUpload(ctx, q.Object, q.Name)
 		}),
 	},
 	Streams: []grpc.StreamDesc{
-		shim.HandleOpen("Load", load),
-		shim.HandleOpen("WriteFile", writeFile),
-		shim.HandleOpen("ReadUpload", func(s storage.Storage, q bytesQuery, stream grpc.ServerStream) error {
+		pluginrpc.HandleOpen("Load", load),
+		pluginrpc.HandleOpen("WriteFile", writeFile),
+		pluginrpc.HandleOpen("ReadUpload", func(s storage.Storage, q bytesQuery, stream grpc.ServerStream) error {
 			u, r, err := s.ReadUpload(stream.Context(), q.Object, q.Name)
 			return give(stream, u, r, err)
 		}),
-		shim.HandleOpen("ReadFile", func(s storage.Storage, q bytesQuery, stream grpc.ServerStream) error {
+		pluginrpc.HandleOpen("ReadFile", func(s storage.Storage, q bytesQuery, stream grpc.ServerStream) error {
 			f, r, err := s.ReadFile(stream.Context(), q.Object, q.Name, q.From)
 			return give(stream, f, r, err)
 		}),
-		shim.HandleOpen("Export", func(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
+		pluginrpc.HandleOpen("Export", func(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 			r, err := s.Export(stream.Context(), object)
-			return give(stream, shim.Nothing(false), r, err) // the answer says that the export has begun
+			return give(stream, pluginrpc.Nothing(false), r, err) // the answer says that the export has begun
 		}),
-		shim.HandleOpen("Import", func(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
+		pluginrpc.HandleOpen("Import", func(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 			i, err := s.Import(stream.Context(), object, taken(stream))
 			if err != nil {
 				return err

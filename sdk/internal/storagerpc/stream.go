@@ -8,7 +8,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/internal/shim"
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -40,28 +40,28 @@ func send(message func(any) error, r io.Reader) error {
 func upload[A, Q any](ctx context.Context, c *Calls, method string, question Q, r io.Reader) (answer A, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s, err := shim.Open(ctx, c.conn(), service, method, question)
+	s, err := pluginrpc.Open(ctx, c.conn(), service, method, question)
 	if err != nil {
-		return answer, shim.FromStatus(err)
+		return answer, pluginrpc.FromStatus(err)
 	}
 	if err := send(s.SendMsg, r); err != nil && !errors.Is(err, errSend) {
 		return answer, err
 	}
 	_ = s.CloseSend() // always nil
-	err = shim.FromStatus(s.RecvMsg(&answer))
+	err = pluginrpc.FromStatus(s.RecvMsg(&answer))
 	return answer, err
 }
 
 // download makes a call that gives bytes behind its answer. It ends when the reader is closed.
 func download[A, Q any](ctx context.Context, c *Calls, method string, question Q) (answer A, r *body, err error) {
 	ctx, cancel := context.WithCancel(ctx)
-	s, err := shim.Open(ctx, c.conn(), service, method, question)
+	s, err := pluginrpc.Open(ctx, c.conn(), service, method, question)
 	if err == nil {
 		err = s.RecvMsg(&answer)
 	}
 	if err != nil {
 		cancel()
-		return answer, nil, shim.FromStatus(err)
+		return answer, nil, pluginrpc.FromStatus(err)
 	}
 	return answer, &body{next: s.RecvMsg, cancel: cancel, size: -1}, nil
 }
@@ -101,7 +101,7 @@ func (r *body) Read(b []byte) (int, error) {
 		switch {
 		case err == nil:
 		case !errors.Is(err, io.EOF):
-			r.err = shim.FromStatus(err)
+			r.err = pluginrpc.FromStatus(err)
 		case r.size >= 0 && r.got != r.size:
 			r.err = errs.New(errs.Corrupt, "", "The storage plugin gave another number of bytes than the file has.")
 		default:

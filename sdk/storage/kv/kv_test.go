@@ -4,11 +4,11 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/internal/memdb"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage/kv"
 	"github.com/dbbasic/station/sdk/storage/kv/kvtest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // options are those of a store over a disk in memory.
@@ -22,7 +22,7 @@ func options(t testing.TB, m *memdb.Disk) kv.Options {
 }
 
 func TestConformance(t *testing.T) {
-	tests.Plain(t)
-	tests.Checks(t, 3, 15)
+	testenv.Plain(t)
+	testenv.Checks(t, 3, 15)
 	kvtest.Run(t, options(t, memdb.New()))
 }

@@ -3,11 +3,11 @@ package storagetest
 import (
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestMemoryThroughGRPC tests the shims by a store that is known to be right.
 func TestMemoryThroughGRPC(t *testing.T) {
-	tests.Checks(t, 1, 15)
+	testenv.Checks(t, 1, 15)
 	Run(t, ThroughGRPC(maker(NewMemory())))
 }

@@ -14,16 +14,16 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestMemory(t *testing.T) {
-	tests.Plain(t)
-	tests.Long(t) // TestMemoryThroughGRPC does the same
+	testenv.Plain(t)
+	testenv.Long(t) // TestMemoryThroughGRPC does the same
 	Run(t, maker(NewMemory()))
 }
 
@@ -109,8 +109,8 @@ var badVerb = regexp.MustCompile(`%!.?\(`)
 // TestPlantedFaults breaks a correct store in one way at a time. The check
 // that is named must see it.
 func TestPlantedFaults(t *testing.T) {
-	tests.Plain(t)
-	for _, f := range tests.Some(append(slices.Concat(fileFaults, workingFaults, dueFaults, forgetFaults, placeFaults), []fault{
+	testenv.Plain(t)
+	for _, f := range testenv.Some(append(slices.Concat(fileFaults, workingFaults, dueFaults, forgetFaults, placeFaults), []fault{
 		{"a declaration that is not sound", "Plugin", func(s storage.Storage) storage.Storage {
 			return optioned{Storage: s, option: plugin.Option{Name: "Colour"}}
 		}},

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/dbbasic/station/framework/tests"
 	"github.com/dbbasic/station/sdk/internal/memdb"
 	"github.com/dbbasic/station/sdk/storage/kv"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func TestMemory(t *testing.T) { laws(t, broken(fault{})) }
@@ -49,12 +49,12 @@ func verdict(t *testing.T, c check, open opener) []string {
 // TestPlantedFaults breaks a correct database in one way at a time. The check that
 // is named must see it.
 func TestPlantedFaults(t *testing.T) {
-	tests.Plain(t)
+	testenv.Plain(t)
 	type planted struct {
 		name, check string
 		fault       fault
 	}
-	for _, f := range tests.Some([]planted{
+	for _, f := range testenv.Some([]planted{
 		{"a Put is lost", "Content", fault{put: func(w kv.Writer, k, v []byte) error { return nil }}},
 		{"a Delete is lost", "Content", fault{del: func(w kv.Writer, k []byte) error { return nil }}},
 		{"an empty value for no key", "Content", fault{get: func(r kv.Reader, k []byte) ([]byte, error) {

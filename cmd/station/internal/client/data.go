@@ -1,0 +1,187 @@
+package client
+
+import (
+	"archive/tar"
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+var stateCommands = []command{
+	{"ls", "output", func(c *call) error {
+		return c.list(query(c.object, "state", "true", "prefix", c.arg(1)), "state", "key value")
+	}},
+	{"get", "text", printValue},
+	{"set", "text", setValue},
+	{"rm", "", func(c *call) error {
+		return c.change(c.arg(0), request{method: http.MethodDelete, path: c.key()})
+	}},
+}
+
+var filesCommands = []command{
+	{"ls", "output", func(c *call) error {
+		return c.list(query(c.object, "files", "true", "prefix", c.arg(1)), "files", "name size type time hash")
+	}},
+	{"get", "force", func(c *call) error {
+		_, err := c.get(query(c.object, "file", c.arg(1)), "", c.arg(1), c.arg(2))
+		return err
+	}},
+	{"put", "force type", putFile},
+	{"rm", "", func(c *call) error {
+		return c.change(c.arg(1), request{method: http.MethodDelete, path: query(c.object, "file", c.arg(1))})
+	}},
+}
+
+// key gives the path of a key of an object's state.
+func (c *call) key() string { return query(c.object, "state", "true", "key", c.arg(1)) }
+
+func printValue(c *call) error {
+	var answer struct{ State object }
+	if err := c.ask(c.key(), &answer); err != nil {
+		return err
+	}
+	value := answer.State[c.arg(1)]
+	if !c.is("text") {
+		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(value, '\n')))
+	}
+	var s *string
+	if json.Unmarshal(value, &s) != nil || s == nil {
+		return fmt.Errorf("the value of %q is no text: leave --text out", cli.Visible(c.arg(1), ""))
+	}
+	return cli.PrintText(c.OutOrStdout(), strings.NewReader(*s))
+}
+
+func setValue(c *call) (err error) {
+	value := []byte(c.arg(2))
+	if c.arg(2) == "-" {
+		if value, err = c.readInput("-"); err != nil {
+			return err
+		}
+	}
+	switch {
+	case c.is("text") && !utf8.Valid(value):
+		return cli.Usage("the value is not UTF-8, as texts are")
+	case c.is("text"):
+		value = encoded(string(value))
+	case !json.Valid(value):
+		return cli.Usage("the value is no JSON; a text is sent with --text (see %s --help)", c.CommandPath())
+	}
+	return c.change(c.arg(0), request{method: http.MethodPut, path: c.key(), json: json.RawMessage(value)})
+}
+
+func putFile(c *call) error {
+	if info, err := os.Stat(c.arg(1)); err == nil && info.IsDir() {
+		return putFolder(c)
+	}
+	name := cmp.Or(c.arg(2), filepath.Base(c.arg(1)))
+	if name == "-" && c.arg(2) == "" {
+		return cli.Usage("the standard input has no name: say NAME (see %s --help)", c.CommandPath())
+	}
+	header := http.Header{"Content-Type": {cmp.Or(c.text("type"), mediaOf(name))}}
+	if !c.is("force") {
+		header.Set("If-None-Match", "*")
+	}
+	err := c.put(query(c.object, "file", name), header, name, c.arg(1))
+	if f, ok := errors.AsType[*failure](err); ok && f.http == http.StatusPreconditionFailed && !c.is("force") {
+		return fmt.Errorf("%s has a file %q already: replace it with --force, or name another", c.arg(0), cli.Visible(name, ""))
+	}
+	return err
+}
+
+func putFolder(c *call) error {
+	if c.text("type") != "" {
+		return cli.Usage("--type is for one file: those of a folder have the types of their endings")
+	}
+	folder := strings.TrimSuffix(cmp.Or(c.arg(2), filepath.Base(c.arg(1))), "/") + "/"
+	header := http.Header{"Content-Type": {tarType}}
+	if !c.is("force") {
+		header.Set("If-None-Match", "*")
+	}
+	err := c.putTar(query(c.object, "files", "true", "prefix", folder), header, folder, c.arg(1))
+	if f, ok := errors.AsType[*failure](err); ok && f.http == http.StatusPreconditionFailed && !c.is("force") {
+		return fmt.Errorf("%s has files in %q already: replace them with --force, or name another folder", c.arg(0), cli.Visible(folder, ""))
+	}
+	return err
+}
+
+const tarType = "application/x-tar"
+
+func exportObject(c *call) error {
+	object, _, _ := strings.Cut(c.arg(0), "@")
+	file, err := c.get(query(c.object, "export", "true"), tarType, object+".tar", c.arg(1))
+	if err != nil || file == "-" {
+		return err
+	}
+	says, err := contents(file)
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(file, ""), says)
+	return nil
+}
+
+// contents says how large an archive is, and what it has.
+func contents(file string) (string, error) {
+	f, err := os.Open(file)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close() //nolint:errcheck // it was only read
+	info, err := f.Stat()
+	if err != nil {
+		return "", err
+	}
+	count := map[string]int{} // parts by their folders, but for tables
+	for parts := tar.NewReader(f); ; {
+		h, err := parts.Next()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return "", err
+		}
+		if path.Ext(h.Name) != ".tsv" {
+			folder, _, _ := strings.Cut(h.Name, "/")
+			count[folder]++
+		}
+	}
+	says := cli.Size(info.Size()) + " with state, log, " + cli.Counted(count["versions"], "version", "versions")
+	if n := count["files"]; n > 0 {
+		says += ", " + cli.Counted(n, "file", "files")
+	}
+	if n := count["lib"]; n > 0 {
+		says += ", " + cli.Counted(n, "module", "modules")
+	}
+	return says, nil
+}
+
+// Import makes an object of a running station of a file that "station export" has written. It is
+// called as the file is, where as is empty.
+func Import(cmd *cobra.Command, own Locate, file, as string) error {
+	if file == "-" && as == "" {
+		return cli.Usage("the standard input has no name: say with --as what to call the object (see %s --help)", cmd.CommandPath())
+	}
+	as = cmp.Or(as, strings.TrimSuffix(filepath.Base(file), ".tar"))
+	if _, err := id.ParseObject(as); err != nil {
+		return cli.Usage("%w Name the object with --as", err)
+	}
+	c, err := newCall(cmd, nil, own)
+	if err != nil {
+		return err
+	}
+	return c.put(query("/objects/"+as, "import", "true"), http.Header{"Content-Type": {tarType}}, as, file)
+}

@@ -1,0 +1,183 @@
+package client
+
+import (
+	"bytes"
+	"encoding/json"
+	"iter"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+)
+
+// object is one of JSON whose values are as they were sent.
+type object = map[string]json.RawMessage
+
+// page is a part of a list.
+type page struct {
+	answer json.RawMessage   // as the station sent it
+	rows   []json.RawMessage // elements of the list; a member of an object is one with its "key" and "value"
+}
+
+// pageSize is how many elements are asked for at once of what has a --limit: versions, and entries of a log,
+// which have up to 64 KiB. The station gives other lists whole.
+const pageSize = 500
+
+// pages asks for a list page by page, until it has --limit of it or, for 0, all. name is that of the list
+// in the answer.
+func (c *call) pages(path, name string) iter.Seq2[page, error] {
+	return func(yield func(page, error) bool) {
+		limit, cursor := c.limit(), ""
+		for left := limit; ; {
+			at := path
+			if c.Flags().Lookup("limit") != nil {
+				n := pageSize
+				if limit > 0 {
+					n = min(left, n)
+				}
+				at = query(at, "limit", strconv.Itoa(n))
+			}
+			if cursor != "" {
+				at = query(at, "cursor", cursor)
+			}
+			p, next, err := c.page(at, name)
+			left -= len(p.rows)
+			if !yield(p, err) || err != nil || next == "" || limit > 0 && left <= 0 {
+				return
+			}
+			cursor = next
+		}
+	}
+}
+
+func (c *call) page(path, name string) (p page, next string, err error) {
+	if err := c.ask(path, &p.answer); err != nil {
+		return p, "", err
+	}
+	var members object
+	if err = json.Unmarshal(p.answer, &members); err == nil {
+		p.rows, err = rows(members[name])
+	}
+	if err != nil {
+		err = c.noStation("its answer has no list %q: %w", name, err)
+	}
+	return p, cell("", members["next_cursor"]), err
+}
+
+func rows(list json.RawMessage) (all []json.RawMessage, err error) {
+	if !bytes.HasPrefix(list, []byte("{")) {
+		err = json.Unmarshal(list, &all)
+		return all, err
+	}
+	var keyed object
+	err = json.Unmarshal(list, &keyed)
+	for _, key := range slices.Sorted(maps.Keys(keyed)) {
+		all = append(all, encoded(object{"key": encoded(key), "value": keyed[key]}))
+	}
+	return all, err
+}
+
+// encoded gives a value as JSON, with < and & as they are.
+func encoded(v any) json.RawMessage {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	_ = e.Encode(v) // a buffer takes all, and texts and what was JSON have no errors
+	return bytes.TrimSpace(b.Bytes())
+}
+
+// whole gives all pages of a list as one: the last answer, with the elements of all.
+func (c *call) whole(path, name string) (all page, err error) {
+	pages := 0
+	for p, err := range c.pages(path, name) {
+		if err != nil {
+			return all, err
+		}
+		all, pages = page{p.answer, append(all.rows, p.rows...)}, pages+1
+	}
+	if pages > 1 {
+		var answer object
+		_ = json.Unmarshal(all.answer, &answer) // page has read it before
+		answer[name], answer["count"] = encoded(all.rows), encoded(len(all.rows))
+		all.answer = encoded(answer)
+	}
+	return all, nil
+}
+
+// list prints a list.
+func (c *call) list(path, name, columns string) error {
+	all, err := c.whole(path, name)
+	if err != nil {
+		return err
+	}
+	return c.printList(all, columns)
+}
+
+// printList prints a list: as JSON what the station answers. Its columns are members of the elements, or
+// NAME=MEMBER.
+func (c *call) printList(all page, columns string) error {
+	if c.text("output") == cli.JSON {
+		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(all.answer, '\n')))
+	}
+	head := strings.Fields(columns)
+	from := slices.Clone(head)
+	for i, column := range head {
+		if title, member, ok := strings.Cut(column, "="); ok {
+			head[i], from[i] = title, member
+		}
+	}
+	r := cli.NewRows(c.Command, head...)
+	for _, raw := range all.rows {
+		var row object
+		if err := json.Unmarshal(raw, &row); err != nil {
+			return c.noStation("%w", err)
+		}
+		r.Add(cells(row, from...)...)
+	}
+	return r.End()
+}
+
+// cells shows members of an object.
+func cells(o object, names ...string) []string {
+	shown := make([]string, len(names))
+	for i, name := range names {
+		shown[i] = cell(name, o[name])
+	}
+	return shown
+}
+
+// cell shows a value. That of a state is JSON, whatever it is.
+func cell(name string, value json.RawMessage) string {
+	var s string
+	switch {
+	case name == "value":
+	case strings.HasSuffix(name, "_seconds"):
+		return long(value)
+	case string(value) == "true":
+		return "yes"
+	case string(value) == "false":
+		return "no"
+	case json.Unmarshal(value, &s) == nil || len(value) == 0:
+		return s
+	}
+	return string(value)
+}
+
+// long shows a number of seconds as people say it: 12ms, 3.4s, 2m5s.
+func long(value json.RawMessage) string {
+	var seconds float64
+	if json.Unmarshal(value, &seconds) != nil {
+		return string(value)
+	}
+	d := time.Duration(seconds * float64(time.Second))
+	switch {
+	case d >= time.Minute:
+		d = d.Round(time.Second)
+	case d >= time.Second:
+		d = d.Round(100 * time.Millisecond)
+	}
+	return d.Round(time.Millisecond).String()
+}

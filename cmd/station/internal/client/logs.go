@@ -1,0 +1,180 @@
+package client
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+)
+
+// allLogs is the path of the logs of all objects.
+const allLogs = "/logs"
+
+func printLogs(c *call) (err error) {
+	path, args := allLogs, c.args
+	if len(args) > 0 && !strings.Contains(args[0], "=") {
+		if path, err = objectPath(args[0]); err != nil {
+			return err
+		}
+		args = args[1:]
+	}
+	var filters []string
+	add := func(parameter, value string) {
+		if value != "" {
+			filters = append(filters, parameter, value)
+		}
+	}
+	add("level", c.text("level"))
+	add("q", c.text("query"))
+	for _, arg := range args {
+		f, err := parseField(arg, "no FIELD=VALUE")
+		if err != nil {
+			return err
+		}
+		if f.value != nil {
+			return cli.Usage("a field of the log is looked for as a text: write %s=VALUE", cli.Visible(f.name, ""))
+		}
+		filters = append(filters, "field."+f.name, f.text)
+	}
+	out := newEntries(c, path == allLogs)
+	if c.is("follow") {
+		return c.follow(path, filters, out)
+	}
+	add("since", moment(c.text("since")))
+	add("until", moment(c.text("until")))
+	if path != allLogs {
+		filters = append(filters, "logs", "true")
+	}
+	return c.logs(query(path, filters...), out)
+}
+
+// moment gives the time that was so long ago, such as 90m, 12h or 7d. Other texts are the station's to read.
+func moment(ago string) string {
+	long := ago
+	if days, ok := strings.CutSuffix(ago, "d"); ok {
+		if n, err := strconv.Atoi(days); err == nil && n >= 0 && n < 1e5 {
+			long = strconv.Itoa(24*n) + "h"
+		}
+	}
+	d, err := time.ParseDuration(long)
+	if err != nil || d < 0 || long == "0" {
+		return ago
+	}
+	return time.Now().Add(-d).UTC().Format(time.RFC3339Nano)
+}
+
+// logs prints a log: all of it as it comes, or the newest entries turned round.
+func (c *call) logs(path string, out *entries) error {
+	order := "desc"
+	if c.limit() == 0 {
+		order = "asc"
+	}
+	var newest []json.RawMessage
+	for p, err := range c.pages(query(path, "order", order), "logs") {
+		if err != nil {
+			return err
+		}
+		newest = append(newest, p.rows...)
+		if order == "asc" {
+			slices.Reverse(newest)
+			err, newest = out.printAll(newest), nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return out.printAll(newest)
+}
+
+// entries prints entries of a log as they come.
+type entries struct {
+	*call
+	columns []string  // the members that the station gives; the others are fields of the script
+	rows    *cli.Rows // nil unless they are tab-separated values
+	seen    *seen     // entries that are not printed again; nil to print all
+	cli.Paint
+}
+
+func newEntries(c *call, all bool) *entries {
+	e := &entries{call: c, columns: []string{"entry_id", "timestamp", "level", "message"}, Paint: cli.Painting(c.OutOrStdout())}
+	if all {
+		e.columns = append([]string{"object_id"}, e.columns...)
+	}
+	if c.text("output") == cli.TSV {
+		e.rows = cli.NewRows(c.Command, append(e.columns, "fields")...)
+	}
+	return e
+}
+
+var levelColours = map[string]string{"DEBUG": cli.Grey, "WARNING": cli.Yellow, "ERROR": cli.Red, "CRITICAL": cli.Red}
+
+// printAll prints entries of which the last is the oldest.
+func (p *entries) printAll(list []json.RawMessage) error {
+	for _, e := range slices.Backward(list) {
+		if err := p.print(e); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (p *entries) print(raw json.RawMessage) error {
+	if p.seen != nil {
+		var e struct {
+			Object string `json:"object_id"`
+			ID     string `json:"entry_id"`
+		}
+		if err := json.Unmarshal(raw, &e); err != nil {
+			return p.noStation("%w", err)
+		}
+		if !p.seen.add(e.Object + " " + e.ID) {
+			return nil
+		}
+	}
+	if p.text("output") == cli.JSON {
+		return cli.PrintText(p.OutOrStdout(), bytes.NewReader(append(raw, '\n')))
+	}
+	var entry object
+	if err := json.Unmarshal(raw, &entry); err != nil {
+		return p.noStation("%w", err)
+	}
+	own := map[string]string{}
+	var cells []string
+	for _, name := range p.columns {
+		own[name] = cell("", entry[name])
+		cells = append(cells, own[name])
+		delete(entry, name)
+	}
+	if p.rows != nil {
+		p.rows.Add(append(cells, string(encoded(entry)))...)
+		return nil
+	}
+	line := cli.Visible(own["timestamp"], "") + " " + p.In(levelColours[own["level"]], fmt.Sprintf("%-8s", cli.Visible(own["level"], ""))) + "  "
+	if object, all := own["object_id"]; all {
+		line += cli.Visible(object, "") + "  "
+	}
+	line += cli.Visible(own["message"], "")
+	for _, name := range slices.Sorted(maps.Keys(entry)) {
+		line += "  " + p.In(cli.Grey, cli.Visible(name, "")+"=") + cli.Visible(word(entry[name]), "")
+	}
+	_, err := fmt.Fprintln(p.OutOrStdout(), line)
+	return err
+}
+
+// word gives a value of a field: a text of one word without its quotes, all others as JSON.
+func word(value json.RawMessage) string {
+	var s string
+	switch {
+	case json.Unmarshal(value, &s) != nil:
+		return string(value)
+	case s == "", strings.ContainsAny(s, " \t\n\""):
+		return string(encoded(s))
+	}
+	return s
+}

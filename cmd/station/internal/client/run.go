@@ -1,0 +1,275 @@
+package client
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"io"
+	"maps"
+	"mime"
+	"mime/multipart"
+	"net/http"
+	"net/textproto"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api"
+)
+
+// callMethods are those that an object may answer.
+var callMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
+
+func runObject(c *call) error {
+	r, err := c.order(request{path: c.object})
+	if err != nil {
+		return err
+	}
+	resp, err := c.send(r)
+	if err != nil {
+		return err
+	}
+	defer resp.Body.Close() //nolint:errcheck // it was only read
+	err = c.printResult(resp)
+	c.tellTrouble()
+	return err
+}
+
+// field is one KEY=VALUE, KEY:=JSON or KEY@FILE.
+type field struct {
+	name  string
+	text  string
+	value json.RawMessage // of KEY:=JSON
+	file  string          // of KEY@FILE
+}
+
+// parseField reads a field without a file; otherwise says of what is none that it is that.
+func parseField(arg, otherwise string) (field, error) {
+	name, text, ok := strings.Cut(arg, "=")
+	if !ok || name == "" || name == ":" {
+		return field{}, cli.Usage("%q is %s", cli.Visible(arg, ""), otherwise)
+	}
+	if !utf8.ValidString(arg) {
+		return field{}, cli.Usage("the field %q is not UTF-8, as texts are", cli.Visible(name, ""))
+	}
+	bare, isJSON := strings.CutSuffix(name, ":")
+	if !isJSON {
+		return field{name: name, text: text}, nil
+	}
+	if !json.Valid([]byte(text)) {
+		return field{}, cli.Usage("the value of %q is no JSON; a text is sent with %s=VALUE", cli.Visible(bare, ""), cli.Visible(bare, ""))
+	}
+	return field{name: bare, text: text, value: json.RawMessage(text)}, nil
+}
+
+// order reads the arguments behind the object: what is sent to it, at r unless they say where. Fields are in the query, or in a
+// body that may have them.
+func (c *call) order(r request) (_ request, err error) {
+	r.method = "GET"
+	rest, hasData := c.args[1:], c.Flags().Changed("data")
+	named := len(rest) > 0 && slices.Contains(callMethods, strings.ToUpper(rest[0]))
+	if named {
+		r.method, rest = strings.ToUpper(rest[0]), rest[1:]
+	}
+	if len(rest) > 0 && strings.HasPrefix(rest[0], "/") {
+		r.path, rest = rest[0], rest[1:]
+		if r.site = c.args[0]; !api.IsHostName(r.site) {
+			return r, cli.Usage("%s is a path of a website, which %q does not name: that needs an id of at most 63 characters, without a dot or @STATION", cli.Visible(r.path, ""), r.site)
+		}
+	}
+	var fields []field
+	hasFile := false
+	for _, arg := range rest {
+		var f field
+		if i := strings.IndexAny(arg, "=@"); i > 0 && arg[i] == '@' && i+1 < len(arg) {
+			f, hasFile = field{name: arg[:i], file: arg[i+1:]}, true
+		} else if f, err = parseField(arg, "neither a method ("+strings.Join(callMethods, ", ")+") nor KEY=VALUE, KEY:=JSON or KEY@FILE"); err != nil {
+			return r, err
+		}
+		if f.file == "-" && slices.ContainsFunc(fields, func(o field) bool { return o.file == "-" }) {
+			return r, cli.Usage("the standard input can be sent once")
+		}
+		fields = append(fields, f)
+	}
+	if !named && (hasData || hasFile) {
+		r.method = "POST"
+	}
+	bare := r.method == "GET" || r.method == "HEAD" || r.method == "OPTIONS"
+	asJSON := !bare && !hasData && !hasFile
+	if i := slices.IndexFunc(fields, func(f field) bool { return f.value != nil }); i >= 0 && !asJSON {
+		return r, cli.Usage("KEY:=JSON is for a body of fields alone: write %s=VALUE", cli.Visible(fields[i].name, ""))
+	}
+	rollback := slices.ContainsFunc(fields, field.isRollback)
+	switch {
+	case bare && (hasData || hasFile):
+		return r, cli.Usage("%s has no body, so neither -d nor a file can be sent with it: use POST or PUT", r.method)
+	case hasData && hasFile:
+		return r, cli.Usage("a body is what -d says or a form with files: leave one of them out")
+	case hasFile:
+		r.header, r.body = c.form(fields)
+	case hasData:
+		var text []byte
+		text, err = c.data()
+		r.header, r.body = http.Header{"Content-Type": {"application/json"}}, bytes.NewReader(text)
+		var sent struct{ Action string }
+		rollback = rollback || json.Unmarshal(text, &sent) == nil && sent.Action == "rollback"
+	case asJSON && len(fields) > 0:
+		r.json, err = jsonOf(fields)
+	}
+	if err == nil && (bare || hasData) {
+		err = r.addQuery(fields)
+	}
+	if err == nil && r.site == "" && r.method == "POST" && rollback {
+		err = cli.Usage(`action=rollback of a POST never reaches the object, since the station itself puts an older version of the source into service then: use "station rollback" for that`)
+	}
+	return r, err
+}
+
+func (f field) isRollback() bool {
+	return f.name == "action" && (f.value == nil && f.text == "rollback" || string(f.value) == `"rollback"`)
+}
+
+// commandsFor are the commands that do what the station does where the query of an object has one
+// of its own parameters. The others are asked for with curl.
+var commandsFor = map[string]string{
+	"source": "source", "versions": "versions", "version": "source --version", "diff": "diff", "state": "state ls", "files": "files ls", "file": "files get",
+	"logs": "logs", "export": "export", "import": "import", "object": "rm",
+}
+
+// addQuery adds fields to the path. At /objects/ID the station must not take one for its own.
+func (r *request) addQuery(fields []field) error {
+	for _, f := range fields {
+		name, text := cli.Visible(f.name, ""), cli.Visible(f.text, "")
+		if r.site == "" && api.OwnParameter(f.name, f.text) {
+			use := "send it in a body of JSON"
+			if command := commandsFor[f.name]; command != "" {
+				use = fmt.Sprintf("use \"station %s\" for that, or %s", command, use)
+			}
+			return cli.Usage("%s=%s in the query never reaches the object, since the station itself takes it: %s", name, text, use)
+		}
+		r.path = query(r.path, f.name, f.text)
+	}
+	return nil
+}
+
+// jsonOf gives fields as a body of JSON.
+func jsonOf(fields []field) (map[string]any, error) {
+	body := map[string]any{}
+	for _, f := range fields {
+		if _, twice := body[f.name]; twice {
+			return nil, cli.Usage("%q is given twice, and a body has it once", cli.Visible(f.name, ""))
+		}
+		if body[f.name] = f.text; f.value != nil {
+			body[f.name] = f.value
+		}
+	}
+	return body, nil
+}
+
+// data gives the body that -d says, as it is.
+func (c *call) data() ([]byte, error) {
+	text := c.text("data")
+	if file, isFile := strings.CutPrefix(text, "@"); isFile || text == "-" {
+		return c.readInput(file)
+	}
+	return []byte(text), nil
+}
+
+// form gives a body of fields and files, which are read as they are sent.
+func (c *call) form(fields []field) (http.Header, io.Reader) {
+	body, w := io.Pipe()
+	form := multipart.NewWriter(w)
+	header := http.Header{"Content-Type": {form.FormDataContentType()}, "Expect": {"100-continue"}} // what the station refuses is not sent
+	go func() {
+		var err error
+		for _, f := range fields {
+			if err == nil {
+				err = c.writePart(form, f)
+			}
+		}
+		w.CloseWithError(cmp.Or(err, form.Close()))
+	}()
+	return header, body
+}
+
+// writePart writes a field, or a file, into a form.
+func (c *call) writePart(form *multipart.Writer, f field) error {
+	if f.file == "" {
+		return form.WriteField(f.name, f.text)
+	}
+	in, err := c.input(f.file)
+	if err != nil {
+		return err
+	}
+	defer in.Close() //nolint:errcheck // it was only read
+	name := filepath.Base(f.file)
+	part, err := form.CreatePart(textproto.MIMEHeader{
+		"Content-Disposition": {multipart.FileContentDisposition(f.name, name)}, "Content-Type": {mediaOf(name)},
+	})
+	if err == nil {
+		_, err = io.Copy(part, in)
+	}
+	return err
+}
+
+// printResult prints what an object answered. An error of the station is one here;
+// an error that the object answered is printed, and one too.
+func (c *call) printResult(resp *http.Response) error {
+	if c.is("include") {
+		c.printHead(resp)
+	}
+	if resp.StatusCode < 400 {
+		return c.printBody(resp, resp.Body)
+	}
+	raw, err := io.ReadAll(resp.Body)
+	switch {
+	case err != nil:
+		return c.unreachable(err)
+	case resp.Request.Method == http.MethodHead: // whose answer has no text
+		return cli.Exit(exitCode(resp), fmt.Errorf("the answer is %s", cli.Visible(resp.Status, "")))
+	case !fromObject(resp) || isFailure(raw):
+		return c.refusal(resp, raw)
+	}
+	return cmp.Or(c.printBody(resp, bytes.NewReader(raw)), error(cli.Exit(cli.Refused, fmt.Errorf("the object answered %s", cli.Visible(resp.Status, "")))))
+}
+
+// printHead prints the status and the headers of an answer.
+func (c *call) printHead(resp *http.Response) {
+	out := c.OutOrStdout()
+	fmt.Fprintln(out, resp.Proto, cli.Visible(resp.Status, ""))
+	for _, name := range slices.Sorted(maps.Keys(resp.Header)) {
+		fmt.Fprintf(out, "%s: %s\n", name, cli.Visible(strings.Join(resp.Header[name], ", "), ""))
+	}
+	fmt.Fprintln(out)
+}
+
+// isFailure reports whether an answer is an error as the station writes them, and
+// nothing else: a sentence says all of it.
+func isFailure(raw []byte) bool {
+	var f failure
+	d := json.NewDecoder(bytes.NewReader(raw))
+	d.DisallowUnknownFields()
+	return d.Decode(&f) == nil && f.Status == "error" && f.Text != ""
+}
+
+// printBody prints the body of an answer: as it is or, to a terminal, so that people can read it.
+func (c *call) printBody(resp *http.Response, body io.Reader) error {
+	out := c.OutOrStdout()
+	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")) // empty where it is malformed
+	switch {
+	case !cli.IsTerminal(out):
+		_, err := io.Copy(out, body)
+		return err
+	case resp.ContentLength == 0 || resp.StatusCode == http.StatusNoContent || resp.Request.Method == http.MethodHead:
+		return nil
+	case media == "application/json" || strings.HasSuffix(media, "+json"):
+		return cli.PrintJSON(out, body)
+	case strings.HasPrefix(media, "text/") || strings.HasSuffix(media, "+xml"):
+		return cli.PrintText(out, body)
+	}
+	fmt.Fprintf(c.ErrOrStderr(), "station: the answer, %s, is no text and is not shown on a terminal: send it to a file with > FILE\n", cli.Visible(cmp.Or(media, "of no type"), ""))
+	return nil // the object has done what it was called for
+}

@@ -1,0 +1,29 @@
+package client
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api"
+)
+
+// Each parameter of the station's own that is refused has a command, or none that
+// anybody could be told of.
+func TestCommandsForParameters(t *testing.T) {
+	root := cli.Group("station", "", append(Commands(nil), &cobra.Command{Use: "import", Run: func(*cobra.Command, []string) {}})...)
+	for name, command := range commandsFor {
+		if !api.OwnParameter(name, "true") {
+			t.Errorf("%s is no parameter of the station", name)
+		}
+		found, rest, err := root.Find(strings.Fields(command))
+		if err == nil {
+			err = found.ParseFlags(append(rest, "1"))
+		}
+		if err != nil || !found.Runnable() {
+			t.Errorf("there is no command %q for %s: %v", command, name, err)
+		}
+	}
+}

@@ -1,0 +1,133 @@
+package registry_test
+
+import (
+	"encoding/json"
+	"log/slog"
+	"path/filepath"
+	"testing"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/sdk/cluster"
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// founded gives the registry of a cluster that has just been founded.
+func founded(t *testing.T) (*clustertest.Memory, *registry.Registry) {
+	t.Helper()
+	shared := clustertest.NewMemory()
+	r := open(t, shared, "s1")
+	if err := r.Found(t.Context(), registry.Station{ID: "s1", Key: []byte("a"), Format: registry.Format}, "token"); err != nil {
+		t.Fatal(err)
+	}
+	return shared, r
+}
+
+// TestFormat: it rises when the last station knows the new one.
+func TestFormat(t *testing.T) {
+	_, r := founded(t)
+	if _, err := r.AddStation(t.Context(), registry.Station{ID: "s2", Key: []byte("b"), Format: registry.Format - 1}, ""); err != nil {
+		t.Fatal(err)
+	}
+	raised := func() int {
+		t.Helper()
+		if err := r.RaiseFormat(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return r.Format()
+	}
+	if got := raised(); got != registry.Format-1 {
+		t.Errorf("the format is %d beside a station that does not know it", got)
+	}
+	if err := r.Update(t.Context(), "s2", "there:1", registry.Format); err != nil {
+		t.Fatal(err)
+	}
+	if got := raised(); got != registry.Format {
+		t.Errorf("the format is %d, though all know a later one", got)
+	}
+	if err := r.Update(t.Context(), "s2", "there:1", registry.Format-1); err != nil {
+		t.Fatal(err)
+	}
+	if got := raised(); got != registry.Format {
+		t.Errorf("the format fell to %d", got)
+	}
+}
+
+// TestLaterKinds: a station keeps what a later build has written, until it is one itself.
+func TestLaterKinds(t *testing.T) {
+	shared, r := founded(t)
+	put := map[string]json.RawMessage{"account/eve": json.RawMessage(`{"name":"Eve"}`)}
+	if _, err := shared.Station().Change(t.Context(), cluster.Change{ID: "x", Put: put}); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.Sync(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	file := filepath.Join(t.TempDir(), "registry.json")
+	if err := registry.WriteCopy(file, r.Snapshot(), cluster.News{}); err != nil {
+		t.Fatal(err)
+	}
+	again, err := registry.Open(registry.Options{
+		Store: shared.Station(), Station: "s1", File: file, Log: slog.New(slog.DiscardHandler), Active: func(id.Station) bool { return true },
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := string(again.Snapshot().Items["account/eve"].Value); got != `{"name":"Eve"}` {
+		t.Errorf("what a later build has written is %s", got)
+	}
+}
+
+// TestDrainedStationsGetNothing: no new objects, also after they have joined anew.
+func TestDrainedStationsGetNothing(t *testing.T) {
+	_, r := founded(t)
+	if err := r.SetDrained(t.Context(), "s2", true); !errs.Is(err, errs.NotFound) {
+		t.Errorf("draining a station that is not there gives %v", err)
+	}
+	s2 := registry.Station{ID: "s2", Key: []byte("b")}
+	for range 2 {
+		if _, err := r.AddStation(t.Context(), s2, ""); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.SetDrained(t.Context(), "s2", true); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, object := range []id.Object{"a", "b", "c"} {
+		if _, err := r.Publish(t.Context(), registry.Edit{Object: object, Version: version("x")}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if homes := r.Homes(); homes["s1"] != 3 {
+		t.Errorf("the objects are at %v", homes)
+	}
+}
+
+// TestReplace: the new station has the id and the objects, and the old key is a stranger's.
+func TestReplace(t *testing.T) {
+	_, r := founded(t)
+	if _, err := r.AddStation(t.Context(), registry.Station{ID: "s2", Key: []byte("b")}, ""); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.AddStation(t.Context(), registry.Station{ID: "s3", Key: []byte("c")}, ""); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.AddStation(t.Context(), registry.Station{Key: []byte("c")}, "s7"); !errs.Is(err, errs.NotFound) {
+		t.Errorf("replacing a station that is not there gives %v", err)
+	}
+	seats := map[string]bool{}
+	for range 2 { // the answer to the first one is lost
+		s, err := r.AddStation(t.Context(), registry.Station{Key: []byte("c")}, "s2")
+		if err != nil || s.ID != "s2" {
+			t.Fatalf("%+v, %v", s, err)
+		}
+		seats[s.Seat] = true
+	}
+	if s, known, _ := r.KeyOf([]byte("c")); !known || s.ID != "s2" || len(seats) != 2 || len(r.Stations()) != 2 {
+		t.Errorf("the new station is %+v, and the stations are %+v", s, r.Stations())
+	}
+	if _, err := r.AddStation(t.Context(), registry.Station{Key: []byte("b")}, "s1"); !errs.Is(err, errs.Forbidden) {
+		t.Errorf("a station that was replaced gets %v", err)
+	}
+}

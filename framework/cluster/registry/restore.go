@@ -1,0 +1,196 @@
+package registry
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"strings"
+	"time"
+
+	"github.com/google/uuid"
+
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/cluster"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// After "station cluster recover" the store of one station is that of the whole cluster. It may lack changes that the
+// station's copy has, since the copy also gets news from other stations. They are put into the store before anything else
+// is changed. From then on the store alone counts.
+
+const (
+	// lostEpochs is more than a store may have lost of an object's epochs.
+	lostEpochs = 1 << 10
+	// manyBytes is how many bytes of texts are put at once, about.
+	manyBytes = 1 << 20
+	// restoreTime is how long a change waits until the store is restored.
+	restoreTime = 5 * time.Second
+)
+
+func (r *Registry) isRestored() bool {
+	select {
+	case <-r.restored:
+		return true
+	default:
+		return false
+	}
+}
+
+// awaitRestored waits until the store has all that the copy has. Errors: errs.Unavailable.
+func (r *Registry) awaitRestored(ctx context.Context) error {
+	if r.isRestored() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, restoreTime)
+	defer cancel()
+	select {
+	case <-r.restored:
+		return nil
+	case <-ctx.Done():
+		return errs.New(errs.Unavailable, "recovering", "The cluster is being recovered; nothing was changed. Try again.")
+	}
+}
+
+// restore restores the store. It tries until that is done or ctx ends.
+func (r *Registry) restore(ctx context.Context) {
+	for said := ""; !r.isRestored() && ctx.Err() == nil; sleep(ctx, time.Second) {
+		err := r.tryToRestore(ctx)
+		if err == nil {
+			return
+		}
+		if now := err.Error(); now != said && ctx.Err() == nil {
+			said = now
+			r.log.Warn("the registry of the recovered cluster is not restored yet; trying again", "error", err)
+		}
+	}
+}
+
+func (r *Registry) tryToRestore(ctx context.Context) error {
+	return attempt(ctx, func() (done bool, err error) {
+		now, err := r.readStore(ctx)
+		if err != nil {
+			return false, err
+		}
+		if restoredIn(now.Items) >= r.generation {
+			r.replace(now)
+			return true, nil
+		}
+		c, err := r.missing(ctx, now.Items)
+		if err == nil {
+			_, err = r.store.Change(ctx, c)
+		}
+		return false, err // look again
+	})
+}
+
+// restoredIn gives the generation in which a store was restored last.
+func restoredIn(items map[string]cluster.Item) uint64 {
+	generation, _ := valueOf[uint64](items[epochsKey])
+	return generation
+}
+
+// readStore gives all that the store has.
+func (r *Registry) readStore(ctx context.Context) (cluster.News, error) {
+	done, err := r.store.Change(ctx, cluster.Change{ID: uuid.NewString()}) // it comes after all that was decided
+	if err != nil || done.Revision == 0 {
+		return cluster.News{}, err
+	}
+	return r.store.Watch(ctx, 0)
+}
+
+// replace makes the copy equal to the store.
+func (r *Registry) replace(now cluster.News) {
+	r.writing.Lock()
+	defer r.writing.Unlock()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for object := range r.lines {
+		r.moved[object] = true
+	}
+	clear(r.items)
+	clear(r.stations)
+	clear(r.lines)
+	clear(r.sources)
+	r.revision, r.written = 0, 0 // those of the store may be lower
+	r.merge(now)
+	close(r.restored)
+}
+
+// missing gives the change that brings what only this copy has into a store. It also gives all objects a later epoch than
+// any station can know. So each home begins anew, from the copy that is furthest.
+func (r *Registry) missing(ctx context.Context, stored map[string]cluster.Item) (cluster.Change, error) {
+	c := cluster.Change{ID: uuid.NewString(), If: map[string]uint64{}, Put: map[string]json.RawMessage{}}
+	put := func(key string, value json.RawMessage) {
+		c.If[key], c.Put[key] = stored[key].Revision, value
+	}
+	all := r.Snapshot().Items
+	for key, item := range stored {
+		if item.Revision > all[key].Revision {
+			all[key] = item
+		}
+	}
+	if many, err := r.missingSources(ctx, all, stored, put); many || err != nil {
+		return c, err // the rest follows
+	}
+	for key, item := range all {
+		if strings.HasPrefix(key, sourceKey) {
+			continue
+		}
+		if l, ok := valueOf[lineage.Line](item); ok && strings.HasPrefix(key, homeKey) && l.Home != "" {
+			l.Epoch += lostEpochs
+			item.Value = text(l)
+		}
+		if !bytes.Equal(item.Value, stored[key].Value) {
+			put(key, item.Value)
+		}
+	}
+	put(epochsKey, text(r.generation))
+	return c, nil
+}
+
+// missingSources puts sources that the store does not have, and reports whether more may follow. Where this station does not
+// have the text either, the object stays what it is in the store.
+func (r *Registry) missingSources(ctx context.Context, all, stored map[string]cluster.Item, put func(string, json.RawMessage)) (more bool, err error) {
+	size := 0
+	for key, item := range all {
+		name, is := strings.CutPrefix(key, sourceKey)
+		s, ok := valueOf[Source](item)
+		if old, _ := valueOf[Source](stored[key]); !is || !ok || sameSource(s, old) {
+			continue
+		}
+		object := id.Object(name)
+		if s.Version.Hash != "" {
+			v, err := r.version(ctx, object, s.Version.Number)
+			if err != nil && !errs.Is(err, errs.NotFound) {
+				return false, err
+			}
+			if err != nil || v.Hash != s.Version.Hash {
+				r.log.Error("the newest version of an object is lost: the recovered station has heard of it, and does not have its text", "object", object, "version", s.Version.Number)
+				if stored[key].Revision == 0 {
+					delete(all, homeKey+name)
+				}
+				continue
+			}
+			s.Version.Text = v.Text
+		}
+		value := text(s)
+		put(key, value)
+		if size += len(value); size > manyBytes {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// sameSource compares sources without their texts, which the copy does not have.
+func sameSource(a, b Source) bool {
+	a.Version.Text, b.Version.Text = nil, nil
+	return bytes.Equal(text(a), text(b))
+}
+
+// valueOf reads an item; ok is false for one that is not there, or that a later build has written.
+func valueOf[T any](item cluster.Item) (v T, ok bool) {
+	ok = len(item.Value) > 0 && json.Unmarshal(item.Value, &v) == nil
+	return v, ok
+}

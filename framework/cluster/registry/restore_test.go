@@ -1,0 +1,132 @@
+package registry_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/sdk/cluster"
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// TestRestore: the store of a cluster that was recovered gets what only the station's copy has.
+func TestRestore(t *testing.T) {
+	edit := func(r *registry.Registry, object id.Object, base uint64, text string) {
+		t.Helper()
+		if _, err := r.Publish(t.Context(), registry.Edit{Object: object, Path: string(object) + ".lua", Base: base, Version: version(text)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	behind, before := founded(t)
+	_, ahead := founded(t)
+	for _, r := range []*registry.Registry{before, ahead} {
+		edit(r, "changed", 0, "one")
+		edit(r, "deleted", 0, "one")
+		edit(r, "lost", 0, "one")
+	}
+	edit(ahead, "changed", 1, "two")
+	edit(ahead, "new", 0, "one")
+	edit(ahead, "lost", 1, "two")
+	edit(ahead, "lost as a whole", 0, "two")
+	if _, err := ahead.AddStation(t.Context(), registry.Station{ID: "s2", Key: []byte("b")}, ""); err != nil {
+		t.Fatal(err)
+	}
+	if err := ahead.Delete(t.Context(), "deleted", 1); err != nil {
+		t.Fatal(err)
+	}
+	o := options(t, behind, "s1")
+	if err := registry.WriteCopy(o.File, ahead.Snapshot(), cluster.News{}); err != nil {
+		t.Fatal(err)
+	}
+	o.Generation = 7
+	o.Version = func(_ context.Context, object id.Object, number uint64) (storage.Version, error) {
+		if object == "lost" || object == "lost as a whole" {
+			return storage.Version{}, errs.New(errs.NotFound, "", "There is no such version.")
+		}
+		return version(map[uint64]string{1: "one", 2: "two"}[number]), nil
+	}
+	recovered := openWith(t, o)
+	edit(recovered, "changed", 2, "three")
+	edit(recovered, "lost", 1, "three")
+
+	other := open(t, behind, "s2") // which has no copy
+	if err := other.Sync(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for _, r := range []*registry.Registry{recovered, other} {
+		for object, want := range map[id.Object]uint64{"changed": 3, "new": 1, "lost": 2, "lost as a whole": 0} {
+			if s, _ := r.Source(object); s.Version.Number != want {
+				t.Errorf("%q has version %d, want %d", object, s.Version.Number, want)
+			}
+		}
+		if s, _ := r.Source("deleted"); !s.Deleted || r.Home("deleted") != "" || r.Home("lost as a whole") != "" || len(r.Stations()) != 2 {
+			t.Errorf("%+v is at %q, and there are %d stations", s, r.Home("deleted"), len(r.Stations()))
+		}
+		was, _ := ahead.Line("new")
+		if l, _ := r.Line("new"); l.Open() || l.Home != "s1" || l.Epoch != was.Epoch+1<<10 {
+			t.Errorf("the line is %+v, and was %+v", l, was)
+		}
+	}
+	all, err := other.Changed(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range all {
+		if !s.Deleted && storage.Hash(s.Version.Text) != s.Version.Hash {
+			t.Errorf("%q comes with the text %q", s.Object, s.Version.Text)
+		}
+	}
+
+	was, _ := recovered.Line("new")
+	o.File = t.TempDir() + "/registry.json" // lost: it must not raise them again
+	if l, _ := openSynced(t, o).Line("new"); l.Epoch != was.Epoch {
+		t.Errorf("the epoch is %d after another start, and was %d", l.Epoch, was.Epoch)
+	}
+}
+
+func openSynced(t *testing.T, o registry.Options) *registry.Registry {
+	t.Helper()
+	r := openWith(t, o)
+	if err := r.Sync(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// refusing is a store whose conditions never hold.
+type refusing struct {
+	cluster.Store
+	asked int
+}
+
+func (s *refusing) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
+	s.asked++
+	c.Put, c.If = nil, nil
+	done, err := s.Store.Change(ctx, c)
+	done.Applied = false
+	return done, err
+}
+
+// TestRefusedChanges: a change that the store never takes ends with an error, and soon with ctx.
+func TestRefusedChanges(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := options(t, clustertest.NewMemory(), "s1")
+		s := &refusing{Store: o.Store}
+		o.Store = s
+		r := openWith(t, o)
+		if err := r.Found(t.Context(), registry.Station{ID: "s1"}, "token"); !errs.Is(err, errs.Unavailable) || s.asked > 1000 {
+			t.Errorf("after %d attempts: %v", s.asked, err)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		if err := r.Found(ctx, registry.Station{ID: "s1"}, "token"); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("after its time: %v", err)
+		}
+	})
+}

@@ -1,0 +1,199 @@
+package registry
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/cluster"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Source is the newest source of an object or module.
+type Source struct {
+	Object  id.Object `json:"-"`
+	Path    string    `json:"path"`              // of its script, below the scripts folder
+	Life    uint64    `json:"life"`              // an object that is deleted and made again begins another one
+	Deleted bool      `json:"deleted,omitempty"` // Version has its number alone then, for the next life to go on from
+	Removed bool      `json:"removed,omitempty"` // its script was removed: it is out of service, and all that is stored of it stays
+	Version Version   `json:"version"`
+	Earlier uint64    `json:"earlier,omitempty"` // number of the last version that earlier lives of the object had
+
+	copied bool // it came from the copy, without its text
+}
+
+// Version is storage.Version as the registry has it; each converts to the other.
+type Version struct {
+	Number  uint64        `json:"number"`
+	Time    time.Time     `json:"time"`
+	Author  string        `json:"author,omitempty"`
+	Message string        `json:"message,omitempty"`
+	Hash    string        `json:"hash,omitempty"`
+	Uses    []storage.Use `json:"uses,omitempty"`
+	Text    []byte        `json:"text,omitempty"`
+}
+
+// Edit is a text that shall be the newest version of an object.
+type Edit struct {
+	Object  id.Object
+	Path    string          // of the script, below the scripts folder
+	Base    uint64          // the version that it is a change of; 0 for a new object
+	Version storage.Version // without a Number
+}
+
+// Published is what became of an Edit.
+type Published struct {
+	Source
+	Minted bool // it is a new version; else the newest one had this text already
+}
+
+// Publish makes an edit the newest version. Errors: those of Next; errs.Unavailable without a leader.
+func (r *Registry) Publish(ctx context.Context, e Edit) (done Published, err error) {
+	err = r.propose(ctx, func(c cluster.Change) (err error) {
+		head := r.sources[e.Object]
+		if done, err = Next(head, e); err != nil || !done.Minted && !head.Removed {
+			return err
+		}
+		r.set(c, sourceKey+string(e.Object), done.Source)
+		if old := r.lines[e.Object]; old.Home == "" { // an object of a life that has just begun
+			c.Put[homeKey+string(e.Object)] = text(lineage.New(r.idlest(r.busy()), old))
+		}
+		return nil
+	})
+	return done, err
+}
+
+// OtherBase is the code of the error for an edit that is based on an older version.
+const OtherBase = "other_base"
+
+// Next gives what follows from an edit where head is the newest source of its object, the zero
+// value if there is none. A text that is the newest already makes no version, whatever its base,
+// unless it runs with other modules: so a file that is copied to all stations at once becomes one
+// version. Errors: errs.Conflict if the base is older than the newest version.
+func Next(head Source, e Edit) (Published, error) {
+	v, old := e.Version, head.Version
+	same := old.Hash != "" && v.Hash == old.Hash
+	switch {
+	case same && (e.Base != old.Number || slices.Equal(v.Uses, old.Uses)):
+		head.Version.Text = v.Text
+		if head.Removed { // its script is back
+			head.Removed, head.Path = false, e.Path
+		}
+		return Published{Source: head}, nil
+	case e.Base < old.Number:
+		return Published{}, errs.New(errs.Conflict, OtherBase, "The change to %q is based on version %d, but the newest is %d; read that one and apply the change to it.", e.Object, e.Base, old.Number)
+	}
+	v.Number = e.Base + 1
+	return Published{Minted: true, Source: Source{Object: e.Object, Path: e.Path, Life: max(head.Life, 1), Version: Version(v), Earlier: head.earlier()}}, nil
+}
+
+// earlier gives the Earlier of the source that follows.
+func (s *Source) earlier() uint64 {
+	if s.Deleted {
+		return s.Version.Number
+	}
+	return s.Earlier
+}
+
+// Adopt brings in what this station has stored, as it is, where the registry does not know the object, or has forgotten
+// its newest versions, and where the object was deleted and then imported. This station runs objects of which no home is known.
+func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
+	return r.propose(ctx, func(c cluster.Change) error {
+		for _, s := range all {
+			head := r.sources[s.Object]
+			if r.items[sourceKey+string(s.Object)].Revision > 0 && !s.IsAhead(head) {
+				continue
+			}
+			s.Earlier = head.earlier()
+			r.set(c, sourceKey+string(s.Object), s)
+			l := r.lines[s.Object]
+			switch {
+			case l.Home != "":
+			case head.Deleted: // it was imported in the place of that object
+				l = lineage.New(r.station, l)
+				l.Born = l.Epoch
+			default:
+				l = lineage.Line{Home: r.station}
+			}
+			r.set(c, homeKey+string(s.Object), l)
+		}
+		return nil
+	})
+}
+
+// IsAhead reports whether s is a later version than the newest one of the registry. That happens if the registry has
+// forgotten something, or if s was imported after its object was deleted.
+func (s Source) IsAhead(head Source) bool {
+	return s.Life == max(head.Life, 1) && s.Version.Number > head.Version.Number
+}
+
+// Delete ends the life of an object whose newest version is number. Errors: errs.Conflict if it
+// is another one; errs.Unavailable without a leader.
+func (r *Registry) Delete(ctx context.Context, object id.Object, number uint64) error {
+	return r.propose(ctx, func(c cluster.Change) error {
+		head, known := r.sources[object]
+		switch {
+		case head.Deleted:
+			return nil
+		case known && number != head.Version.Number:
+			return changed(object, head, number)
+		}
+		r.set(c, sourceKey+string(object), Source{Path: head.Path, Life: max(head.Life, 1) + 1, Deleted: true, Version: Version{Number: number}})
+		c.Put[homeKey+string(object)] = text(lineage.Line{Epoch: r.lines[object].Epoch}) // for the next life to go on from
+		return nil
+	})
+}
+
+// Remove takes an object or module out of service until somebody publishes a source of it. v is its newest version,
+// with its text. Errors: those of Delete.
+func (r *Registry) Remove(ctx context.Context, object id.Object, v storage.Version) error {
+	return r.propose(ctx, func(c cluster.Change) error {
+		head, known := r.sources[object]
+		switch {
+		case !known, head.Deleted, head.Removed:
+			return nil
+		case v.Number != head.Version.Number:
+			return changed(object, head, v.Number)
+		}
+		head.Removed, head.Version.Text = true, v.Text
+		r.set(c, sourceKey+string(object), head)
+		return nil
+	})
+}
+
+func changed(object id.Object, head Source, number uint64) error {
+	return errs.New(errs.Conflict, "", "The object %q has changed: its newest version is %d, not %d. Look at it first.", object, head.Version.Number, number)
+}
+
+// Source gives the newest source of an object, without its text.
+func (r *Registry) Source(object id.Object) (Source, bool) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	s, known := r.sources[object]
+	return s, known
+}
+
+// Sources gives the newest sources of all objects and modules, without their texts.
+func (r *Registry) Sources() []Source {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return slices.Collect(maps.Values(r.sources))
+}
+
+// Changed waits for sources that have changed, and gives each of them once, with its text.
+func (r *Registry) Changed(ctx context.Context) ([]Source, error) {
+	select {
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	case <-r.wake:
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	all := slices.Collect(maps.Values(r.fresh))
+	clear(r.fresh)
+	return all, nil
+}

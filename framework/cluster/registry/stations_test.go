@@ -1,0 +1,86 @@
+package registry_test
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"testing"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+func options(t *testing.T, shared *clustertest.Memory, station id.Station) registry.Options {
+	return registry.Options{
+		Store: shared.Station(), Station: station, File: filepath.Join(t.TempDir(), "registry.json"),
+		Log: slog.New(slog.DiscardHandler), Active: func(id.Station) bool { return true },
+	}
+}
+
+func open(t *testing.T, shared *clustertest.Memory, station id.Station) *registry.Registry {
+	t.Helper()
+	return openWith(t, options(t, shared, station))
+}
+
+func openWith(t *testing.T, o registry.Options) *registry.Registry {
+	t.Helper()
+	r, err := registry.Open(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := context.WithCancel(context.Background())
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		r.Run(ctx)
+	}()
+	t.Cleanup(func() {
+		stop()
+		<-ended
+	})
+	return r
+}
+
+// Nobody joins before the first station is in the registry, and so nobody gets its id.
+func TestStationsGetIDsOfTheirOwn(t *testing.T) {
+	r := open(t, clustertest.NewMemory(), "station1")
+	join := func(key string, wish id.Station) (id.Station, error) {
+		s, err := r.AddStation(t.Context(), registry.Station{ID: wish, Key: []byte(key)}, "")
+		return s.ID, err
+	}
+	if _, err := join("b", "station1"); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("a station joins before there is a first one: %v", err)
+	}
+	if err := r.Found(t.Context(), registry.Station{ID: "station1", Key: []byte("a")}, "token"); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		key        string
+		wish, want id.Station
+	}{{"b", "station1", "station2"}, {"c", "station1", "station3"}, {"b", "other", "station2"}, {"d", "west", "west"}, {"e", "west", "west2"}} {
+		if got, err := join(c.key, c.wish); got != c.want || err != nil {
+			t.Errorf("who wishes to be %s is %s, %v; want %s", c.wish, got, err, c.want)
+		}
+	}
+}
+
+// A station that is killed right after it got an object still knows who runs it.
+func TestKeepHome(t *testing.T) {
+	o := options(t, clustertest.NewMemory(), "s1")
+	r := openWith(t, o)
+	if err := r.Found(t.Context(), registry.Station{ID: "s1", Key: []byte("1")}, "token"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.Publish(t.Context(), registry.Edit{Object: "new", Version: version("a")}); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.KeepHome("new"); err != nil {
+		t.Fatal(err)
+	}
+	again, err := registry.Open(o)
+	if err != nil || again.Home("new") != "s1" {
+		t.Errorf("after a crash the home is %q, %v", again.Home("new"), err)
+	}
+}

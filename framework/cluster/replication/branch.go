@@ -1,0 +1,380 @@
+package replication
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Branch is what a copy had beside the object's line: a station went on writing while another one
+// had taken over from an earlier commit, or the home has forgotten commits that it had sent.
+type Branch struct {
+	Object  id.Object     `json:"object"`
+	Station id.Station    `json:"station"` // whose copy had it
+	Place   lineage.Place `json:"place"`   // of its last commit
+}
+
+// copy is what the rules need to know of the copy that had the branch.
+func (b Branch) copy(content *Content) lineage.Copy {
+	l := lineage.Copy{Position: b.Place.Position, Runs: lineage.ParseRuns(content.Runs, b.Place.Position)}
+	l.Stamp, l.Entry = content.last()
+	return l
+}
+
+// offered is a pending branch that a station offers to the home.
+type offered struct {
+	Branch
+	Life uint64 `json:"life"` // of the object
+	Runs string `json:"runs"` // of the copy
+}
+
+// validate checks a branch that another station has named, because its name becomes part of a path.
+func (b Branch) validate() error {
+	_, objectErr := id.ParseObject(string(b.Object))
+	_, stationErr := id.ParseStation(string(b.Station))
+	return errors.Join(objectErr, stationErr)
+}
+
+// Name names a branch for ever, in the object's log and as a file.
+func (b Branch) Name() string {
+	p := b.Place.Position
+	name := fmt.Sprintf("%s.%s.%d-%d", b.Object, b.Station, p.Epoch(), p.Number())
+	if b.Place == lineage.PlaceAt(p, "") { // of an older build
+		return name
+	}
+	return fmt.Sprintf("%s-%x", name, b.Place.Run)
+}
+
+// named is the form of a name. A station has no dots.
+var named = regexp.MustCompile(`^(.+)\.([^.]+)\.(\d+)-(\d+)(?:-([0-9a-f]+))?$`)
+
+// parseBranch reads the name of a branch.
+func parseBranch(name string) (b Branch, ok bool) {
+	parts := named.FindStringSubmatch(name)
+	if parts == nil {
+		return b, false
+	}
+	epoch, err1 := strconv.ParseUint(parts[3], 10, 24)
+	number, err2 := strconv.ParseUint(parts[4], 10, 40)
+	b = Branch{id.Object(parts[1]), id.Station(parts[2]), lineage.PlaceAt(lineage.At(epoch, number), "")}
+	if parts[5] == "" {
+		return b, err1 == nil && err2 == nil
+	}
+	run, err3 := strconv.ParseUint(parts[5], 16, 64)
+	b.Place.Run = run
+	return b, err1 == nil && err2 == nil && err3 == nil
+}
+
+// acceptBranch takes a branch that another station offers, and answers once it is joined or set aside.
+// The station keeps its copy until then, so a branch may be offered more than once.
+func (c *Copies) acceptBranch(ctx context.Context, from id.Station, o offered) (struct{}, error) {
+	b := o.Branch
+	if !c.look(b.Object).open {
+		return struct{}{}, errs.New(errs.Unavailable, notHome, "The station %q has not begun to run the object %q.", c.Station, b.Object)
+	}
+	unlock, err := c.branches.lock(ctx, b.Object)
+	if err != nil {
+		return struct{}{}, err
+	}
+	defer unlock()
+	tip, err := c.Dispatch.Tip(ctx, b.Object)
+	switch {
+	case err != nil:
+		return struct{}{}, err
+	case tip.Life != o.Life:
+		return struct{}{}, otherLife(b.Object)
+	case tip.Copy().Has(b.Place):
+		return struct{}{}, nil
+	}
+	r, _, err := c.recorded(ctx, b, o.Runs)
+	if r != nil || err != nil {
+		return struct{}{}, err
+	}
+	err = c.fetchSaved(ctx, from, b, pendingFile)
+	if err != nil {
+		return struct{}{}, err
+	}
+	return struct{}{}, c.settle(ctx, b)
+}
+
+// settlePending makes one attempt to settle a pending branch.
+func (c *Copies) settlePending(ctx context.Context, b Branch) error {
+	unlock, err := c.branches.lock(ctx, b.Object)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if !c.has(b, pendingFile) {
+		return nil
+	}
+	l, known := c.Registry.Line(b.Object)
+	if !known || b.Place.Position.Epoch() < l.Born { // the object was deleted
+		return c.storeConflict(b)
+	}
+	replaced, err := c.checkReplaced(ctx, b)
+	if err != nil || !replaced {
+		return err
+	}
+	return c.settle(ctx, b)
+}
+
+// checkReplaced reports whether the replica has moved on without a pending branch. If the replica still contains the branch,
+// checkReplaced deletes the file: the branch may yet win, and pull saves it again if it does not.
+func (c *Copies) checkReplaced(ctx context.Context, b Branch) (bool, error) {
+	pulling := c.pulling.of(b.Object)
+	if !pulling.TryAcquire(1) {
+		return false, nil
+	}
+	defer pulling.Release(1)
+	tip, err := c.Dispatch.Tip(ctx, b.Object)
+	if err != nil {
+		return false, err
+	}
+	if tip.Copy().Has(b.Place) {
+		return false, os.Remove(c.file(b, pendingFile))
+	}
+	return true, nil
+}
+
+// offer sends a pending branch to the object's home, which joins it or records a conflict. The file stays here.
+func (c *Copies) offer(ctx context.Context, home id.Station, b Branch, runs string) error {
+	tip, err := c.Dispatch.Tip(ctx, b.Object)
+	if err != nil {
+		return err
+	}
+	return c.Peers.Ask(ctx, home, offerPath, offered{Branch: b, Life: tip.Life, Runs: runs}, &struct{}{})
+}
+
+// settle takes a pending branch one step further. The home joins it with the object if that is known to have changed none of the
+// same keys and files since they parted. Otherwise the branch is a conflict, and the object gets only its log entries. In both
+// cases a record in the object's log names the branch. Other stations offer the branch until that record reaches their replica.
+// The caller holds the branch lock.
+func (c *Copies) settle(ctx context.Context, b Branch) error {
+	content, err := c.readSaved(b, pendingFile, nil)
+	if err != nil {
+		return err
+	}
+	l, _ := c.Registry.Line(b.Object)
+	if l.Home == c.Station && !c.look(b.Object).open { // the log may not have the record yet
+		return nil
+	}
+	r, before, err := c.recorded(ctx, b, content.Runs)
+	switch {
+	case err != nil:
+		return err
+	case r != nil:
+		return c.release(ctx, b, r, l.Home)
+	case l.Home != c.Station:
+		return c.offer(ctx, l.Home, b, content.Runs)
+	}
+	joined, err := c.join(ctx, b, pendingFile, before, false)
+	switch {
+	case err != nil:
+		return err
+	case joined:
+		return os.Remove(c.file(b, pendingFile))
+	}
+	return c.storeConflict(b)
+}
+
+// release deletes a pending branch that a record in this station's replica covers, once the station has stored every conflict
+// that may hold its changes. If such a conflict was lost with a disk, the branch becomes a conflict in its place.
+func (c *Copies) release(ctx context.Context, b Branch, r *record, home id.Station) error {
+	for _, conflict := range r.conflicts {
+		switch {
+		case conflict == b:
+			return c.storeConflict(b)
+		case c.has(conflict, conflictFile), c.has(conflict, resolvedFile):
+		case c.isLost(ctx, conflict, home):
+			return c.storeConflict(b)
+		default: // syncConflicts will copy it
+			return nil
+		}
+	}
+	return os.Remove(c.file(b, pendingFile))
+}
+
+// isLost reports whether the home and all active stations confirm that they have no file of a branch.
+func (c *Copies) isLost(ctx context.Context, b Branch, home id.Station) bool {
+	inventories := c.survey(ctx)
+	for _, station := range append(c.Peers.Active(), home, c.Station) {
+		inv, responded := inventories[station]
+		if !responded || slices.Contains(slices.Concat(inv.Pending, inv.Conflicts, inv.Resolved), b) {
+			return false
+		}
+	}
+	return true
+}
+
+// join makes a saved branch one commit of the object. Before is the record of a beginning of it that was
+// stored already, or nil: if that one was set aside, so is the rest. Force is for a person who wants its
+// changes whatever the object has changed since; the log entries are there already then.
+func (c *Copies) join(ctx context.Context, b Branch, kind string, before *record, force bool) (joined bool, err error) {
+	content, err := c.readSaved(b, kind, func(r io.Reader) (storage.Upload, error) { return c.Store.WriteFile(ctx, b.Object, r) })
+	defer func() {
+		if err != nil || !joined {
+			c.drop(ctx, storage.Commit{Object: b.Object, Files: content.Files})
+		}
+	}()
+	if err != nil {
+		return false, err
+	}
+	own, err := c.Dispatch.Tip(ctx, b.Object)
+	if err != nil {
+		return false, err
+	}
+	branch := b.copy(&content)
+	shared := own.Copy().Common(branch)
+	r := record{Event: branchEvent, Branch: b.Name(), Station: b.Station, Runs: lineage.FormatRuns(branch.Since(shared)), Stamp: branch.Stamp, Entry: branch.Entry}
+	r.Partial = shared.Position.Number() < content.Base
+	rest := content
+	if !force && shared.Position.Number() > content.Base { // the line has adopted the start of the branch since it was saved
+		rest = rest.after(&record{Stamp: shared.Stamp, Entry: shared.Entry})
+	}
+	if before != nil {
+		rest = rest.after(before)
+	}
+	if rest.Entries, err = c.unlogged(ctx, b.Object, shared, rest.Entries); err != nil {
+		return false, err
+	}
+	r.Keys, r.Files, r.Entries = len(rest.State), len(rest.Files), len(rest.Entries)
+	change := kernel.Branch{Since: shared.Stamp, State: rest.State, Files: rest.Files, Entries: rest.Entries, Force: force, Forgotten: content.Forgotten}
+	if force {
+		change.Entries = nil
+	}
+	aside := !force && (r.Partial || before != nil && !before.Joined)
+	if aside {
+		change.State, change.Files = nil, nil
+	}
+	change.Record = func(joined bool) storage.Entry {
+		r.Joined = joined && !aside
+		return r.entry(force)
+	}
+	joined, err = c.Dispatch.Join(ctx, b.Object, change)
+	return joined && !aside, err
+}
+
+// branchEvent is the event of all records.
+const branchEvent = "branch"
+
+// record is what the object's log says of a branch.
+type record struct {
+	Event   string     `json:"event"`
+	Branch  string     `json:"branch"`
+	Station id.Station `json:"station"`
+	Joined  bool       `json:"joined"`
+	Keys    int        `json:"keys"`
+	Files   int        `json:"files"`
+	Entries int        `json:"entries"`
+
+	// How the branch came about and how far it went, for other copies that have it too, or more of it.
+	Runs  string   `json:"runs"`
+	Stamp hlc.Time `json:"stamp"`
+	Entry string   `json:"entry,omitempty"`
+
+	// Partial means that the line has lost commits that the branch was based on, so the record does not cover other branches.
+	Partial bool `json:"partial,omitempty"`
+
+	// conflicts are those that the log names in this record or after it. A later one holds the changes of this record
+	// if the commit with the record was itself part of a losing branch.
+	conflicts []Branch
+}
+
+// covers reports whether the branch of a record, which is at a place, has all that another one has.
+func (r *record) covers(at, other lineage.Place) bool {
+	return lineage.Copy{Position: at.Position, Runs: lineage.ParseRuns(r.Runs, at.Position)}.Has(other)
+}
+
+// last gives the highest stamp of a branch and its last log entry.
+func (t Content) last() (stamp hlc.Time, entry string) {
+	for i := range t.State {
+		stamp = max(stamp, t.State[i].Stamp.Time)
+	}
+	for i := range t.Files {
+		stamp = max(stamp, t.Files[i].Stamp.Time)
+	}
+	if n := len(t.Entries); n > 0 {
+		entry = t.Entries[n-1].ID.String()
+	}
+	return stamp, entry
+}
+
+// after gives what a branch has beyond a beginning of it that was stored.
+func (t Content) after(r *record) Content {
+	last := slices.IndexFunc(t.Entries, func(e storage.Entry) bool { return e.ID.String() == r.Entry })
+	return Content{
+		State:   slices.DeleteFunc(slices.Clone(t.State), func(c storage.StateChange) bool { return c.Stamp.Time <= r.Stamp }),
+		Files:   slices.DeleteFunc(slices.Clone(t.Files), func(f storage.FileChange) bool { return f.Stamp.Time <= r.Stamp }),
+		Entries: t.Entries[last+1:],
+	}
+}
+
+func (r record) entry(applied bool) storage.Entry {
+	fields, _ := json.Marshal(r) // it has a text
+	e := storage.Entry{Time: time.Now().UTC().Truncate(time.Microsecond), Level: storage.Info, Fields: fields}
+	switch {
+	case applied:
+		e.Message = "changes that were set aside were applied"
+	case r.Joined:
+		e.Message = "changes that only one station had were joined"
+	default:
+		e.Level = storage.Warning
+		e.Message = "changes that only one station had were set aside, since the same keys or files have changed meanwhile, or may have"
+	}
+	return e
+}
+
+// recorded looks in the object's log for a branch. All is the record of one that has all of it, and some
+// that of the longest one that has a beginning of it; nil if there is none.
+func (c *Copies) recorded(ctx context.Context, b Branch, runs string) (all, some *record, err error) {
+	var longest lineage.Place // of some
+	var conflicts []Branch    // of the records so far, which come newest first
+	branch := lineage.Copy{Position: b.Place.Position, Runs: lineage.ParseRuns(runs, b.Place.Position)}
+	q := storage.LogsQuery{Object: b.Object, Fields: []storage.FieldFilter{{Name: "event", Value: branchEvent}}, Limit: storage.MaxPage}
+	for {
+		page, err := c.Store.Logs(ctx, q)
+		if err != nil {
+			return nil, nil, err
+		}
+		for _, e := range page.Entries {
+			r := &record{}
+			if json.Unmarshal(e.Fields, r) != nil { // an entry of the object's own
+				continue
+			}
+			has, ok := parseBranch(r.Branch)
+			if !ok || has.Object != b.Object {
+				continue
+			}
+			if !r.Joined {
+				conflicts = append(conflicts, has)
+			}
+			r.conflicts = conflicts
+			switch {
+			case has == b:
+				return r, nil, nil
+			case r.Partial:
+			case r.covers(has.Place, b.Place):
+				all = r
+			case branch.Has(has.Place) && has.Place.Compare(longest) > 0:
+				some, longest = r, has.Place
+			}
+		}
+		if q.Cursor = page.Next; q.Cursor == "" {
+			return all, some, nil
+		}
+	}
+}

@@ -1,0 +1,187 @@
+package replication
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// OwnAside returns the unresolved conflicts that this station has stored.
+func (c *Copies) OwnAside() (all []model.Aside) {
+	for _, b := range c.inventory().Conflicts {
+		all = append(all, b.conflict(c.Station))
+	}
+	return all
+}
+
+func (b Branch) conflict(at id.Station) model.Aside {
+	return model.Aside{ID: b.Name(), Object: b.Object, From: b.Station, At: at}
+}
+
+// Aside returns the unresolved conflicts of the cluster, sorted by ID. It consults the active stations, because this one may
+// be behind. c is nil on a station that is not in a cluster.
+func (c *Copies) Aside(ctx context.Context) (all []model.Aside) {
+	for b, at := range c.unresolved(ctx) {
+		all = append(all, b.conflict(at))
+	}
+	slices.SortFunc(all, func(a, b model.Aside) int { return strings.Compare(a.ID, b.ID) })
+	return all
+}
+
+// unresolved maps each unresolved conflict to a station that has stored it, preferably the object's home.
+func (c *Copies) unresolved(ctx context.Context) map[Branch]id.Station {
+	if c == nil {
+		return nil
+	}
+	inventories := c.survey(ctx)
+	all := map[Branch]id.Station{}
+	for _, station := range slices.Sorted(maps.Keys(inventories)) {
+		for _, b := range inventories[station].Conflicts {
+			l, _ := c.Registry.Line(b.Object)
+			if all[b] == "" || station == l.Home {
+				all[b] = station
+			}
+		}
+	}
+	for _, inv := range inventories {
+		for _, b := range inv.Resolved {
+			delete(all, b)
+		}
+	}
+	return all
+}
+
+// findConflict returns an unresolved conflict and a station that has stored it. Errors: errs.NotFound.
+func (c *Copies) findConflict(ctx context.Context, name string) (Branch, id.Station, error) {
+	b, _ := parseBranch(name)
+	at := c.unresolved(ctx)[b]
+	if at == "" || b.Name() != name {
+		return Branch{}, "", noSuchConflict(name)
+	}
+	return b, at, nil
+}
+
+func noSuchConflict(name string) error {
+	return errs.New(errs.NotFound, "no_such_change", "There is no conflict %q. It may have been applied or discarded already.", name)
+}
+
+// ShowAside returns the changes of a conflict. Errors: errs.NotFound; errs.Corrupt.
+func (c *Copies) ShowAside(ctx context.Context, name string) (model.AsideChange, error) {
+	b, at, err := c.findConflict(ctx, name)
+	if err != nil {
+		return model.AsideChange{}, err
+	}
+	var content Content
+	err = c.withConflict(ctx, b, at, func() (err error) {
+		content, err = c.readSaved(b, conflictFile, nil)
+		return err
+	})
+	return model.AsideChange{Aside: b.conflict(at), State: content.State, Files: content.Files}, err
+}
+
+// withConflict calls use with the object's branch lock held, once this station has stored the conflict.
+func (c *Copies) withConflict(ctx context.Context, b Branch, from id.Station, use func() error) error {
+	unlock, err := c.branches.lock(ctx, b.Object)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if c.has(b, resolvedFile) {
+		return noSuchConflict(b.Name())
+	}
+	if !c.has(b, conflictFile) {
+		err = c.fetchSaved(ctx, from, b, conflictFile)
+	}
+	if err != nil {
+		return err
+	}
+	return use()
+}
+
+// ApplyAside has the object's home write the keys and files of a conflict over the current ones, and resolves the conflict.
+// Errors: errs.NotFound; errs.Corrupt; and those of a change of the object.
+func (c *Copies) ApplyAside(ctx context.Context, name string) (model.Aside, error) {
+	b, at, err := c.findConflict(ctx, name)
+	if err != nil {
+		return model.Aside{}, err
+	}
+	l, known := c.Registry.Line(b.Object)
+	switch {
+	case !known:
+		err = errs.New(errs.NotFound, "not_found", "The object %q was deleted. Create it again, or discard the conflict.", b.Object)
+	case l.Home == c.Station:
+		_, err = c.applyConflict(ctx, c.Station, applyRequest{Branch: b, At: at})
+	default:
+		err = c.Peers.Ask(ctx, l.Home, applyPath, applyRequest{Branch: b, At: at}, &struct{}{})
+	}
+	return b.conflict(at), err
+}
+
+// applyRequest tells an object's home to apply a conflict.
+type applyRequest struct {
+	Branch Branch     `json:"branch"`
+	At     id.Station `json:"at"` // has stored the conflict
+}
+
+// applyConflict runs on the object's home, so concurrent requests apply a conflict once.
+func (c *Copies) applyConflict(ctx context.Context, _ id.Station, r applyRequest) (struct{}, error) {
+	b := r.Branch
+	err := c.withConflict(ctx, b, r.At, func() error {
+		_, err := c.join(ctx, b, conflictFile, nil, true)
+		if err != nil {
+			return err
+		}
+		return c.markResolved(b)
+	})
+	if err == nil {
+		c.announceResolved(ctx, b)
+	}
+	return struct{}{}, err
+}
+
+// DiscardAside resolves a conflict without applying it. Errors: errs.NotFound.
+func (c *Copies) DiscardAside(ctx context.Context, name string) (model.Aside, error) {
+	b, at, err := c.findConflict(ctx, name)
+	if err != nil {
+		return model.Aside{}, err
+	}
+	err = c.resolve(ctx, b)
+	if err != nil {
+		return model.Aside{}, err
+	}
+	c.Log.Info("a conflict was discarded", "conflict", name, "object", b.Object)
+	c.announceResolved(ctx, b)
+	return b.conflict(at), nil
+}
+
+// resolve calls markResolved with the object's branch lock held.
+func (c *Copies) resolve(ctx context.Context, b Branch) error {
+	unlock, err := c.branches.lock(ctx, b.Object)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return c.markResolved(b)
+}
+
+// announceResolved sends a new tombstone to the active stations, so that it does not depend on one disk until their next sync.
+func (c *Copies) announceResolved(ctx context.Context, b Branch) {
+	ctx, cancel := context.WithTimeout(ctx, surveyTime)
+	defer cancel()
+	inv := c.inventory()
+	inv.Resolved = []Branch{b}
+	inv.Places = c.placesOf(inv.Resolved)
+	cluster.Gather(c.Peers.Active(), func(station id.Station) (struct{}, bool) {
+		err := c.Peers.Ask(ctx, station, resolvedPath, inv, &struct{}{})
+		if err != nil {
+			c.Log.Debug("a station will learn of a resolved conflict at its next sync", "station", station, "error", err)
+		}
+		return struct{}{}, err == nil
+	})
+}

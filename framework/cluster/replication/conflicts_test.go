@@ -1,0 +1,152 @@
+package replication_test
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// makeConflict has s1 lose a key and a file of the object "notes" to the new home s2. It returns the ID of the conflict.
+func makeConflict(n *network) string {
+	n.t.Helper()
+	s1 := n.stations["s1"]
+	part(n, "notes", func() {
+		err := errors.Join(s1.set("notes", "same", "1"), s1.put("notes", "lost.txt", "hello"))
+		if err != nil {
+			n.t.Error(err)
+		}
+	}, func() { n.set("notes", "same", "2") })
+	n.until("the home has a conflict", func() bool { return len(n.stations["s2"].OwnAside()) == 1 })
+	return n.stations["s2"].OwnAside()[0].ID
+}
+
+func (n *network) awaitConflicts(count int) {
+	n.t.Helper()
+	for _, s := range n.stations {
+		n.until(fmt.Sprintf("%s stores %d conflicts", s.name, count), func() bool { return len(s.OwnAside()) == count })
+	}
+}
+
+// A conflict reaches a station that was away and one that joins later, and outlives the stations that produced it.
+func TestConflictIsReplicated(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	conflict := makeConflict(n)
+	n.awaitConflicts(1)
+	n.stations["s1"].cutOff(true)
+	n.stations["s2"].cutOff(true)
+	late := n.join("s4")
+	n.awaitConflicts(1)
+	n.move("s3", "notes")
+	_, err := late.ApplyAside(t.Context(), conflict)
+	if err != nil {
+		t.Fatal(err)
+	}
+	got := n.stations["s3"].print("notes")
+	if !strings.Contains(got, "\nsame 1 ") || !strings.Contains(got, "lost.txt "+storage.Hash([]byte("hello"))) {
+		t.Errorf("after the conflict was applied, the home has\n%s", got)
+	}
+}
+
+func TestResolvedConflictStaysResolved(t *testing.T) {
+	for _, action := range []string{"apply", "discard"} {
+		t.Run(action, func(t *testing.T) {
+			n := newNetwork(t, "s1", "s2", "s3")
+			conflict := makeConflict(n)
+			n.awaitConflicts(1)
+			away := n.stations["s3"]
+			away.cutOff(true)
+			resolve := n.stations["s1"].DiscardAside
+			if action == "apply" {
+				resolve = n.stations["s1"].ApplyAside
+			}
+			_, err := resolve(t.Context(), conflict)
+			if err != nil {
+				t.Fatal(err)
+			}
+			away.cutOff(false)
+			for _, s := range n.stations {
+				_, err := s.ApplyAside(t.Context(), conflict)
+				if !errs.Is(err, errs.NotFound) || len(s.Aside(t.Context())) > 0 {
+					t.Errorf("%s still offers the conflict: %v", s.name, err)
+				}
+			}
+			n.awaitConflicts(0)
+		})
+	}
+}
+
+// A station keeps an applied conflict until its replica has the commit that applied it.
+func TestAppliedConflictStaysUntilReplicated(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	conflict := makeConflict(n)
+	n.awaitConflicts(1)
+	n.equal("notes")
+	n.lose(func(_ id.Station, path string) bool { return path == replication.PartPath }) // the commit has a file, so it must be pulled
+	_, err := n.stations["s2"].ApplyAside(t.Context(), conflict)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if len(n.stations["s3"].OwnAside()) != 1 {
+		t.Error("s3 deleted the conflict before it had the changes")
+	}
+	n.lose(nil)
+	n.awaitConflicts(0)
+}
+
+// A replica that lost stays intact until its replacement has arrived completely, even if that takes several parts.
+func TestReplicaStaysUntilReplaced(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	s1 := n.stations["s1"]
+	var requests atomic.Int32
+	n.lose(func(from id.Station, path string) bool { // s1 learns that it has parted, and receives the first part only
+		return from == "s1" && path == replication.PartPath && requests.Add(1) > 2
+	})
+	part(n, "notes", func() {
+		err := s1.set("notes", "k0", "1")
+		if err != nil {
+			t.Error(err)
+		}
+	}, func() {
+		for i := range 10 {
+			n.set("notes", fmt.Sprint("k", i), `"`+strings.Repeat("x", 1<<20)+`"`)
+		}
+	})
+	n.until("s1 tries again", func() bool { return requests.Load() > 3 })
+	got := s1.print("notes")
+	if !strings.Contains(got, "\ncommon 1 ") || !strings.Contains(got, "\nk0 1 ") {
+		t.Errorf("s1 has\n%.2000s", got)
+	}
+	n.lose(nil)
+	n.equal("notes")
+	n.awaitConflicts(1)
+}
+
+// A damaged conflict does not spread, and an operator can discard it through any station.
+func TestDamagedConflict(t *testing.T) {
+	n := newNetwork(t, "s1", "s2")
+	const conflict = "notes.s9.1-3"
+	folder := n.stations["s1"].Folder
+	err := errors.Join(os.MkdirAll(folder, 0o700), os.WriteFile(filepath.Join(folder, conflict+".tar"), []byte("damaged"), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	other := n.stations["s2"]
+	_, err = other.ShowAside(t.Context(), conflict)
+	if err == nil || errs.Is(err, errs.NotFound) || len(other.OwnAside()) > 0 {
+		t.Errorf("s2 stores %v, and shows the conflict with the error %v", other.OwnAside(), err)
+	}
+	_, err = other.DiscardAside(t.Context(), conflict)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.awaitConflicts(0)
+}

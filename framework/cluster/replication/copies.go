@@ -1,0 +1,292 @@
+// Package replication keeps the data of each object equal on all stations of a cluster. The object's
+// home sends what it has stored to the others and waits for none of them. A copy that has missed
+// something asks for it.
+//
+// Begin with Copies; DESIGN.md says how the parts work together. The rules that decide which copy
+// counts are in package line.
+package replication
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+
+	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/observe/changefeed"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Registry says who runs each object. *registry.Registry is one.
+type Registry interface {
+	Line(object id.Object) (lineage.Line, bool)
+	Lines() map[id.Object]lineage.Line
+	Stations() []registry.Station
+	LinesChanged(ctx context.Context) ([]id.Object, error)
+	Sync(ctx context.Context) error
+	Begin(ctx context.Context, starts map[id.Object]lineage.Start) error
+}
+
+// Dispatch writes and reads the objects of this station. *dispatch.Dispatcher is one.
+type Dispatch interface {
+	Open(object id.Object, epoch uint64)
+	Yield(ctx context.Context, object id.Object) (kernel.Tip, error)
+	Tip(ctx context.Context, object id.Object) (kernel.Tip, error)
+	Store(ctx context.Context, object id.Object, before lineage.Place, c storage.Commit) error
+	Part(ctx context.Context, object id.Object, since kernel.Tip, most int) (kernel.Part, error)
+	Reset(ctx context.Context, object id.Object) error
+	Join(ctx context.Context, object id.Object, b kernel.Branch) (joined bool, err error)
+}
+
+// Store is what else is needed of this station's storage.
+type Store interface {
+	Boot(ctx context.Context) (storage.Boot, error)
+	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
+	Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error)
+	ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error)
+	Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error)
+	WriteFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error)
+	DropUpload(ctx context.Context, object id.Object, upload string) error
+}
+
+// Peers are the other stations. *cluster.Node is one.
+type Peers interface {
+	// Ask asks a station one of its Questions. A []byte travels as it is, all else as JSON.
+	Ask(ctx context.Context, to id.Station, path string, question, answer any) error
+	// Active gives the stations that answer.
+	Active() []id.Station
+	// Fetch reads a file of a station's copy. Reading fails if the bytes have another hash.
+	Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error)
+}
+
+// Options say with what Copies work. All but the last are required.
+type Options struct {
+	Station  id.Station
+	Folder   string // for pending branches and conflicts
+	Registry Registry
+	Dispatch Dispatch
+	Store    Store
+	Peers    Peers
+	Log      *slog.Logger
+	Changes  *changefeed.Feed // is told which objects have another home; nil for nobody
+
+	// Finishing reports whether an object has work in progress that a move should wait for. It may be nil.
+	Finishing func(id.Object) bool
+}
+
+// Copies are those of all objects on this station, and what the other stations lack of them. Its
+// methods are safe for concurrent use.
+type Copies struct {
+	Options
+	branches, pulling, writing locks // of objects; who needs several takes them in this order
+	starts                     batch[lineage.Start, struct{}]
+	begins                     singleflight.Group // of objects whose epochs are being begun
+
+	renaming        sync.Mutex    // keeps a listing of Folder from missing a file that is being renamed
+	branchWork      chan struct{} // see wakeBranches
+	copyingConflict atomic.Bool   // the station is not ready meanwhile
+
+	current chan struct{}   // closed when the registry here has what was decided before Run began, see sync
+	running chan struct{}   // closed when Run has begun, as are
+	ctx     context.Context //nolint:containedctx // Run's, for what goes on when who asked for it is gone
+	began   time.Time
+	tasks   sync.WaitGroup
+
+	mu      sync.Mutex
+	objects map[id.Object]*object
+	changes uint64 // counts commits of objects that are open here, from 1: an item with positions has it
+	queues  map[id.Station]*queue
+	pulls   pulls
+	asking  map[id.Station]*batch[uint64, map[id.Object]lineage.Place]
+	silent  map[id.Station]time.Time // when stations that are not active were asked in vain last, see ask
+	heard   map[id.Station]bool      // active stations that have told the positions of all their objects
+	joined  model.Copying
+
+	compared bool // all active stations have been heard since the start
+}
+
+// object is what is known of this station's copy of an object.
+type object struct {
+	at      lineage.Place
+	runs    string // as the other stations were told
+	known   bool   // at is right; else the copy was never looked at
+	open    bool   // this station is the home and has begun the epoch
+	epoch   uint64 // that it has begun
+	yielded uint64 // the latest epoch for which a home has asked this station to stop; it takes no commits of earlier ones
+	change  uint64 // the value of Copies.changes at its last commit here
+	saved   bool   // begin has saved a branch, see wakeIfSaved
+}
+
+// New gives the Copies of a station. Nothing is sent, asked or begun before Run.
+func New(o Options) *Copies {
+	c := &Copies{
+		Options: o, current: make(chan struct{}), running: make(chan struct{}), changes: 1, objects: map[id.Object]*object{}, queues: map[id.Station]*queue{},
+		asking: map[id.Station]*batch[uint64, map[id.Object]lineage.Place]{}, silent: map[id.Station]time.Time{}, heard: map[id.Station]bool{},
+		pulls: pulls{wanted: map[id.Object]*wanted{}, behind: map[id.Station]int{}},
+	}
+	c.branchWork = make(chan struct{}, 1)
+	c.pulls.more = sync.NewCond(&c.mu)
+	c.starts.do = func(ctx context.Context, starts map[id.Object]lineage.Start) (struct{}, error) {
+		ctx, cancel := context.WithTimeout(ctx, registryTime)
+		defer cancel()
+		return struct{}{}, o.Registry.Begin(ctx, starts)
+	}
+	return c
+}
+
+const (
+	// tick is how often positions are told and failed attempts repeated.
+	tick = time.Second
+	// registryTime is how long a change of the registry may take.
+	registryTime = 10 * time.Second
+	// syncTime is how long a station that starts waits for a leader.
+	syncTime = 3 * time.Second
+)
+
+// Run sends, asks and begins until ctx ends. It gives an error if storage cannot list its objects.
+func (c *Copies) Run(ctx context.Context) error {
+	boot := c.boot(ctx)
+	if err := c.list(ctx, false); err != nil {
+		return err
+	}
+	c.removeDrafts()
+	c.ctx, c.began = ctx, time.Now()
+	close(c.running)
+	c.tasks.Go(c.sync)
+	c.tasks.Go(c.follow)
+	c.tasks.Go(c.maintainBranches)
+	for range pullsAtOnce {
+		c.tasks.Go(c.catchUp)
+	}
+	for every := time.NewTicker(tick); ctx.Err() == nil; {
+		c.updateQueues()
+		c.wakeBranches()
+		select {
+		case <-ctx.Done():
+		case <-every.C:
+		}
+		if now := c.boot(ctx); now != 0 && now != boot && c.list(ctx, true) == nil { // it may have commits of which it did not say so
+			boot = now
+		}
+	}
+	c.mu.Lock() // nobody begins a task from now on
+	c.pulls.more.Broadcast()
+	c.mu.Unlock()
+	c.tasks.Wait()
+	return nil
+}
+
+// sync has the registry here catch up after a start. It may lack that an object has moved: after a power
+// cut at all stations two homes would write. Without a leader the station goes on with what it knows.
+func (c *Copies) sync() {
+	defer close(c.current)
+	ctx, cancel := context.WithTimeout(c.ctx, syncTime)
+	defer cancel()
+	for ctx.Err() == nil && c.Registry.Sync(ctx) != nil {
+		pause(ctx, yieldTime)
+	}
+}
+
+// boot is that of storage, 0 while it does not answer.
+func (c *Copies) boot(ctx context.Context) uint64 {
+	ctx, cancel := context.WithTimeout(ctx, tick)
+	defer cancel()
+	b, err := c.Store.Boot(ctx)
+	if err != nil {
+		return 0
+	}
+	return b.Number
+}
+
+// list notes how far the copies are that this station has. Once it runs, that is again, only open objects that are further
+// than was known count: the others are told.
+func (c *Copies) list(ctx context.Context, again bool) error {
+	for q := (storage.ObjectsQuery{Limit: storage.MaxPage}); ; {
+		page, err := c.Store.Objects(ctx, q)
+		if err != nil {
+			return err
+		}
+		c.mu.Lock()
+		for _, o := range page {
+			known, at := c.object(o.Object), kernel.PlaceOf(o)
+			switch {
+			case !again:
+				known.at, known.known = at, true
+			case known.open && at.Position > known.at.Position:
+				c.changes++
+				known.at, known.change = at, c.changes
+			}
+		}
+		c.mu.Unlock()
+		if len(page) < q.Limit {
+			return nil
+		}
+		q.After = page[len(page)-1].Object
+	}
+}
+
+// object gives what is known of an object. The caller holds c.mu.
+func (c *Copies) object(name id.Object) *object {
+	o := c.objects[name]
+	if o == nil {
+		o = &object{}
+		c.objects[name] = o
+	}
+	return o
+}
+
+// look gives what is known of an object now.
+func (c *Copies) look(name id.Object) object {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return *c.object(name)
+}
+
+// Questions are what other stations ask, see cluster.Answers.
+func (c *Copies) Questions() map[string]cluster.Question {
+	all := map[string]cluster.Question{
+		storePath:     c.store,
+		positionsPath: cluster.Typed(c.positions),
+		yieldPath:     cluster.Typed(c.yield),
+		partPath:      cluster.Typed(c.part),
+		offerPath:     cluster.Typed(c.acceptBranch),
+		savedPath:     cluster.Typed(c.savedPiece),
+		inventoryPath: cluster.Typed(c.serveInventory),
+		applyPath:     cluster.Typed(c.applyConflict),
+		resolvedPath:  cluster.Typed(c.receiveTombstones),
+	}
+	for path, answer := range all {
+		all[path] = func(ctx context.Context, from id.Station, question []byte) (any, error) {
+			select {
+			case <-c.running: // before that nobody knows which copies are here
+			case <-time.After(yieldTime):
+				return nil, errs.New(errs.Unavailable, "", "The station %q has just been started; ask again.", c.Station)
+			}
+			return answer(ctx, from, question)
+		}
+	}
+	return all
+}
+
+// The paths of what stations ask each other.
+const (
+	storePath     = "/copies/commits"
+	positionsPath = "/copies/positions"
+	yieldPath     = "/copies/yield"
+	partPath      = "/copies/part"
+	offerPath     = "/branches/offer"
+	savedPath     = "/branches/file"
+	inventoryPath = "/branches/inventory"
+	applyPath     = "/conflicts/apply"
+	resolvedPath  = "/conflicts/resolved"
+)

@@ -1,0 +1,395 @@
+package replication_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+func TestReplicate(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	n.create("s1", "counter")
+	for i := range 100 {
+		n.set("counter", fmt.Sprint("k", i%7), fmt.Sprint(i))
+	}
+	home := n.stations["s1"]
+	if err := home.DeleteState(t.Context(), model.StateChange{Object: "counter", Key: "k3"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := home.put("counter", "a.txt", "hello"); err != nil {
+		t.Fatal(err)
+	}
+	if got := n.equal("counter"); strings.Count(got, "\n") != 1+7+1+102 {
+		t.Errorf("the copies are\n%s", got)
+	}
+	n.until("nobody lags", func() bool {
+		for _, l := range home.Lag() {
+			if l.Time != 0 || l.Bytes > 1000 {
+				return false
+			}
+		}
+		return len(home.Lag()) == 2
+	})
+}
+
+// A station that was cut off, but is home of nothing, catches up.
+func TestReturn(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	n.create("s1", "counter")
+	n.set("counter", "a", "1")
+	n.equal("counter")
+	n.stations["s3"].cutOff(true)
+	for i := range 20 {
+		n.set("counter", "b", fmt.Sprint(i))
+	}
+	n.until("the lag of the station rises", func() bool { return n.stations["s1"].Lag()["s3"].Time > 0 })
+	n.stations["s3"].cutOff(false)
+	n.equal("counter")
+	n.until("the lag is gone", func() bool { return n.stations["s1"].Lag()["s3"].Time == 0 })
+}
+
+// A copy catches up while its home is busy, and not only when that rests.
+func TestCatchUpWithBusyHome(t *testing.T) {
+	n := newNetwork(t, "s1", "s2")
+	n.create("s1", "counter")
+	home, copied := n.stations["s1"], n.stations["s2"]
+	var done atomic.Bool
+	var client sync.WaitGroup
+	client.Go(func() {
+		for i := 0; !done.Load(); i++ {
+			n.set("counter", "a", fmt.Sprint(i))
+		}
+	})
+	for range 3 {
+		copied.cutOff(true)
+		n.until("the home notices", func() bool { return home.Lag()["s2"].Time > 0 })
+		copied.cutOff(false)
+		before := home.position("counter")
+		n.until("the copy follows again", func() bool { return copied.position("counter") > before+100 && home.Lag()["s2"].Time < time.Second })
+	}
+	done.Store(true)
+	client.Wait()
+	n.equal("counter")
+}
+
+// While the bytes of a file are on their way to a copy, those of other objects follow their home.
+func TestFilesHoldNobodyUp(t *testing.T) {
+	n := newNetwork(t, "s1", "s2")
+	n.fetches = make(chan chan struct{}, 10)
+	n.create("s1", "photos", "other")
+	home, copied := n.stations["s1"], n.stations["s2"]
+	put := func(name string) {
+		if err := home.put("photos", name, name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	put("a")
+	first := <-n.fetches
+	put("b")
+	n.until("the copy has heard of b", func() bool { return home.Lag()["s2"].Bytes == 0 })
+	close(first)
+	second := <-n.fetches
+	n.set("photos", "key", "1")
+	time.Sleep(100 * time.Millisecond) // so that the other change is in a later request
+	n.set("other", "key", "1")
+	began := time.Now()
+	n.until("the other object is copied", func() bool { return copied.position("other") == home.position("other") })
+	if took := time.Since(began); took > 4*time.Second {
+		t.Errorf("the other object was held up for %v", took)
+	}
+	close(second)
+	n.equal("photos")
+}
+
+// A station joins beside an object that is too large for one part, while that changes.
+func TestJoinLate(t *testing.T) {
+	n := newNetwork(t, "s1")
+	n.create("s1", "big")
+	n.create("s1", "small")
+	n.set("small", "a", "1")
+	value := `"` + strings.Repeat("x", 1<<20) + `"`
+	for i := range 10 {
+		n.set("big", fmt.Sprint("k", i), value)
+	}
+	if err := n.stations["s1"].put("big", "a.txt", "hello"); err != nil {
+		t.Fatal(err)
+	}
+	late := n.join("s2")
+	for i := range 20 {
+		n.set("big", "last", fmt.Sprint(i))
+	}
+	n.until("the station is ready", func() bool { return late.Copying().Done })
+	if p := late.Copying(); p.Objects < 2 || p.Copied != p.Objects || p.Bytes < 10<<20 {
+		t.Errorf("the progress is %+v", p)
+	}
+	n.equal("big")
+	n.equal("small")
+}
+
+// No increment is lost while an object moves, and none counts twice.
+func TestMoveUnderLoad(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	n.create("s1", "counter")
+	var done atomic.Bool
+	var clients sync.WaitGroup
+	for c := range 4 {
+		clients.Go(func() {
+			for i := 0; !done.Load(); i++ {
+				n.set("counter", fmt.Sprint("c", c), fmt.Sprint(i))
+			}
+		})
+	}
+	for i := range 20 {
+		to := id.Station(fmt.Sprint("s", 1+(i+1)%3))
+		n.move(to, "counter")
+		before := n.stations[to].position("counter") // to print it takes ever longer
+		n.until("the new home writes", func() bool { return n.stations[to].position("counter") != before })
+	}
+	done.Store(true)
+	clients.Wait()
+	got := n.equal("counter")
+	for c := range 4 { // each value was logged once, in its order
+		if n := strings.Count(got, fmt.Sprintf(`"key":"c%d"`, c)); !strings.Contains(got, fmt.Sprintf("c%d %d ", c, n-1)) {
+			t.Errorf("client %d has %d entries, and not that value\n%s", c, n, got[:min(len(got), 1000)])
+		}
+	}
+}
+
+// part lets s1 write on as the home of an object, while s2 has taken over.
+func part(n *network, object id.Object, alone, others func()) {
+	n.t.Helper()
+	n.create("s1", object)
+	n.set(object, "common", "1")
+	n.equal(object)
+	n.stations["s1"].cutOff(true)
+	n.until("the others notice", func() bool { return len(n.stations["s2"].Active()) == 1 })
+	alone()
+	n.move("s2", object)
+	others()
+	n.stations["s1"].cutOff(false)
+}
+
+// Who reads from a new home finds what the one before had answered.
+func TestReadAfterMove(t *testing.T) {
+	n := newNetwork(t, "s1", "s2")
+	n.create("s1", "counter")
+	for i := range 20 {
+		home := n.stations[id.Station(fmt.Sprint("s", i%2+1))]
+		n.until("the new home opens it", func() bool { return home.AwaitOpen(t.Context(), "counter") == nil })
+		if stored, err := home.disk.Load(t.Context(), "counter"); err != nil || i > 0 && (len(stored.State) != 1 || string(stored.State[0].Value) != fmt.Sprint(i-1)) {
+			t.Fatalf("the new home gives %v, %v, want %d", stored.State, err, i-1)
+		}
+		if err := home.set("counter", "a", fmt.Sprint(i)); err != nil {
+			t.Fatal(err)
+		}
+		n.move(id.Station(fmt.Sprint("s", (i+1)%2+1)), "counter")
+	}
+}
+
+func TestJoinBranch(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	part(n, "notes", func() {
+		if err := n.stations["s1"].set("notes", "alone", "1"); err != nil {
+			t.Error(err)
+		}
+		if err := n.stations["s1"].put("notes", "alone.txt", "hello"); err != nil {
+			t.Error(err)
+		}
+	}, func() { n.set("notes", "others", "2") })
+	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were joined") })
+	got := n.equal("notes")
+	for _, want := range []string{"common 1", "alone 1", "others 2", "alone.txt", `"branch":"notes.s1.1-`, `"key":"alone"`} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing in\n%s", want, got)
+		}
+	}
+	if aside := n.stations["s2"].OwnAside(); len(aside) != 0 {
+		t.Errorf("set aside is %v", aside)
+	}
+}
+
+// A branch that parted before the object's first commit is joined like any other.
+func TestJoinBranchFromNothing(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	n.create("s1", "notes")
+	if err := n.stations["s1"].AwaitOpen(t.Context(), "notes"); err != nil {
+		t.Fatal(err)
+	}
+	n.stations["s1"].cutOff(true)
+	n.until("the others notice", func() bool { return len(n.stations["s2"].Active()) == 1 })
+	if err := n.stations["s1"].set("notes", "alone", "1"); err != nil {
+		t.Fatal(err)
+	}
+	n.move("s2", "notes")
+	n.set("notes", "others", "2")
+	n.stations["s1"].cutOff(false)
+	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were joined") })
+	if got := n.equal("notes"); !strings.Contains(got, "alone 1") || !strings.Contains(got, "others 2") {
+		t.Errorf("all have\n%s", got)
+	}
+}
+
+func TestSetBranchAside(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	part(n, "notes", func() {
+		for i := range 10 {
+			if err := n.stations["s1"].set("notes", "same", fmt.Sprint(i)); err != nil {
+				t.Error(err)
+			}
+		}
+		if err := n.stations["s1"].put("notes", "alone.txt", "hello"); err != nil {
+			t.Error(err)
+		}
+	}, func() { n.set("notes", "same", "100") })
+	home := n.stations["s2"]
+	n.until("the branch is set aside", func() bool { return len(home.OwnAside()) == 1 })
+	got := n.equal("notes")
+	if !strings.Contains(got, "same 100 ") || strings.Contains(got, "alone.txt 2") || strings.Count(got, "set aside") != 1 || !strings.Contains(got, `"entries":11`) {
+		t.Errorf("the copies are\n%s", got)
+	}
+	if l := home.Lag()["s1"]; l.Aside != 1 {
+		t.Errorf("the lag is %+v", l)
+	}
+	all := n.stations["s3"].Aside(t.Context()) // any station is asked
+	if len(all) != 1 || all[0] != home.OwnAside()[0] {
+		t.Fatalf("set aside is %+v", all)
+	}
+	for _, asked := range []*station{n.stations["s3"], home} {
+		c, err := asked.ShowAside(t.Context(), all[0].ID)
+		if err != nil || c.Aside != all[0] || len(c.State) != 1 || string(c.State[0].Value) != "9" || len(c.Files) != 1 {
+			t.Errorf("%s has set aside %+v, %v", asked.name, c, err)
+		}
+	}
+	if a, err := n.stations["s3"].ApplyAside(t.Context(), all[0].ID); err != nil || a != all[0] {
+		t.Fatal(a, err)
+	}
+	if _, err := home.ApplyAside(t.Context(), all[0].ID); !errs.Is(err, errs.NotFound) {
+		t.Errorf("what was applied is forgotten: %v", err)
+	}
+	got = n.equal("notes")
+	if !strings.Contains(got, "same 9 ") || !strings.Contains(got, "alone.txt 2") || len(home.OwnAside()) != 0 {
+		t.Errorf("after it was applied the copies are\n%s", got)
+	}
+}
+
+// A branch is stored once, however often it is offered.
+func TestOfferTwice(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	var offers atomic.Int32
+	n.lose(func(from id.Station, path string) bool { // the first answers do not arrive
+		return from == "s1" && path == replication.BranchPath && offers.Add(1) < 3
+	})
+	part(n, "notes", func() {
+		if err := n.stations["s1"].set("notes", "alone", "1"); err != nil {
+			t.Error(err)
+		}
+	}, func() { n.set("notes", "others", "2") })
+	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were joined") })
+	if got := n.equal("notes"); strings.Count(got, "were joined") != 1 || strings.Count(got, `"key":"alone"`) != 1 || offers.Load() < 3 {
+		t.Errorf("after %d offers the copies are\n%s", offers.Load(), got)
+	}
+}
+
+// A branch that a station gave up to run the object reaches the next home, if the station does not come to run it.
+func TestBranchOfPassingHome(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	s1 := n.stations["s1"]
+	saved := func() bool {
+		files, err := filepath.Glob(filepath.Join(s1.Folder, "*.open"))
+		return err == nil && len(files) > 0
+	}
+	var parted atomic.Bool
+	n.lose(func(from id.Station, path string) bool { // so it hears that it has parted, and cannot begin
+		if from != "s1" || path != replication.PartPath || !saved() {
+			return false
+		}
+		parted.Store(true)
+		return true
+	})
+	part(n, "notes", func() {
+		if err := errors.Join(s1.set("notes", "alone", "1"), s1.put("notes", "f", "alone")); err != nil {
+			t.Error(err)
+		}
+	}, func() {
+		n.set("notes", "others", "2")
+		if err := n.stations["s2"].registry.Move(t.Context(), map[id.Object]id.Station{"notes": "s1"}); err != nil {
+			t.Error(err)
+		}
+	})
+	n.until("s1 has given up its branch", parted.Load)
+	n.move("s3", "notes")
+	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s3"].print("notes"), "were joined") })
+	n.lose(nil)
+	if got := n.equal("notes"); !strings.Contains(got, "alone 1 ") || !strings.Contains(got, "others 2 ") || !strings.Contains(got, "f "+storage.Hash([]byte("alone"))) {
+		t.Errorf("the copies are\n%s", got)
+	}
+	n.until("nothing is left of it in files", func() bool {
+		left, err := filepath.Glob(filepath.Join(s1.Folder, "*"))
+		return err == nil && len(left) == 0
+	})
+}
+
+// A station that does not answer costs its queue, and nobody waits for it.
+func TestFrozenPeer(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	n.create("s1", "big")
+	n.set("big", "a", "1")
+	n.equal("big")
+	thaw := make(chan struct{})
+	n.freeze("s3", thaw)
+	value := `"` + strings.Repeat("x", 1<<20) + `"`
+	for i := range 20 {
+		n.set("big", fmt.Sprint("k", i%3), value)
+	}
+	home := n.stations["s1"]
+	if l := home.Lag()["s3"]; l.Bytes > 17<<20 || l.Time == 0 {
+		t.Errorf("the lag is %+v", l)
+	}
+	n.until("the other one has all", func() bool { return n.stations["s2"].position("big") == home.position("big") })
+	close(thaw)
+	n.equal("big")
+}
+
+// Many objects move at once, and one that has a long call holds up no other.
+func TestMoveMany(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	var all []id.Object
+	for i := range 200 {
+		all = append(all, id.Object(fmt.Sprint("o", i)))
+	}
+	n.create("s1", all...)
+	for _, object := range all {
+		n.set(object, "a", "1")
+	}
+	slow, others, runs := all[0], all[1:], make(chan struct{})
+	end := n.stations["s1"].occupy(slow, runs)
+	<-runs
+	n.move("s2", all...)
+	for _, object := range others {
+		n.set(object, "a", "2")
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
+	defer cancel()
+	if err := n.stations["s2"].SetState(ctx, model.StateChange{Object: slow, Key: "a", Value: []byte("2")}); err == nil {
+		t.Error("an object was written on its new home while a call ran on the old one")
+	}
+	end()
+	n.set(slow, "a", "2")
+	for _, object := range all {
+		if got := n.equal(object); !strings.Contains(got, "a 2 ") {
+			t.Errorf("%s is\n%s", object, got)
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package replication_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// A station that has just been started is asked how far its copies are before it has listed them. It is waited for.
+func TestAskedBeforeListed(t *testing.T) {
+	n := newNetwork(t, "s1", "s2", "s3")
+	n.create("s1", "counter")
+	n.set("counter", "n", "1")
+	n.equal("counter")
+	s1, s2, s3 := n.stations["s1"], n.stations["s2"], n.stations["s3"]
+	s3.cutOff(true)
+	for i := 2; i <= 50; i++ {
+		n.set("counter", "n", fmt.Sprint(i))
+	}
+	n.until("s2 has all", func() bool { return s2.position("counter") == s1.position("counter") })
+	s1.cutOff(true) // it dies
+	fresh := replication.New(replication.Options{
+		Station: "s2", Folder: t.TempDir(), Registry: s2.registry, Dispatch: s2.Dispatcher, Store: s2.disk, Peers: s2, Log: slog.New(slog.DiscardHandler),
+	})
+	asked := make(chan struct{}, 1)
+	n.mu.Lock()
+	s2.handlers = fresh.Questions()
+	for path, answer := range s2.handlers {
+		s2.handlers[path] = func(ctx context.Context, from id.Station, question []byte) (any, error) {
+			a, err := answer(ctx, from, question)
+			if path == "/copies/yield" {
+				select {
+				case asked <- struct{}{}:
+				default:
+				}
+			}
+			return a, err
+		}
+	}
+	n.mu.Unlock()
+	s3.cutOff(false)
+	n.move("s3", "counter")
+	<-asked
+	ctx, stop := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- fresh.Run(ctx) }()
+	n.until("s3 runs it", func() bool { return s3.set("counter", "other", "1") == nil })
+	if got := s3.print("counter"); !strings.Contains(got, "\nn 50 ") {
+		t.Errorf("s3 goes on with an old state, though s2 was there and had all:\n%s", got)
+	}
+	stop()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}

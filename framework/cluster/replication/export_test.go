@@ -1,0 +1,7 @@
+package replication
+
+// What the tests lose the answers of: offers of branches, and the questions of copies that catch up.
+const (
+	BranchPath = offerPath
+	PartPath   = partPath
+)

@@ -1,0 +1,414 @@
+package replication_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/plugin"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// network has some stations in one process. They share a registry, which always has a leader.
+type network struct {
+	t        *testing.T
+	registry *clustertest.Memory
+	disk     *storagetest.Memory
+	ahead    atomic.Int64 // how far the clocks of all stations are, in nanoseconds
+
+	fetches chan chan struct{} // gets one for each file that is fetched, which waits until that is closed; nil if none waits
+
+	mu       sync.Mutex
+	stations map[id.Station]*station
+	frozen   map[id.Station]chan struct{}            // stations answer once it is closed
+	lost     func(from id.Station, path string) bool // whether an answer is lost; nil for none
+}
+
+func (n *network) lose(which func(from id.Station, path string) bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.lost = which
+}
+
+func (n *network) loses(from id.Station, path string) bool {
+	n.mu.Lock()
+	lost := n.lost
+	n.mu.Unlock()
+	return lost != nil && lost(from, path)
+}
+
+// freeze has a station answer nothing until thaw is closed.
+func (n *network) freeze(name id.Station, thaw chan struct{}) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.frozen = map[id.Station]chan struct{}{name: thaw}
+}
+
+func (n *network) thawed(name id.Station) {
+	n.mu.Lock()
+	thaw := n.frozen[name]
+	n.mu.Unlock()
+	if thaw != nil {
+		<-thaw
+	}
+}
+
+// disk is a storage that never goes down.
+type disk struct {
+	*storagetest.Queued
+	restarts atomic.Uint64 // that Boot tells of
+}
+
+func (d *disk) Load(ctx context.Context, object id.Object) (storage.Object, error) {
+	o, err := d.Queued.Load(ctx, object)
+	o.Boot += d.restarts.Load()
+	return o, err
+}
+
+func (d *disk) Boot(ctx context.Context) (storage.Boot, error) {
+	b, err := d.Queued.Boot(ctx)
+	b.Number += d.restarts.Load()
+	return b, err
+}
+
+func (*disk) Up() bool { return true }
+
+// noScript is what the objects run: only operators change them here.
+type noScript struct{}
+
+func (noScript) NewVM(func()) (kernel.VM, error) { return nil, errors.New("there is no script") }
+
+type station struct {
+	*replication.Copies
+	name id.Station
+	net  *network
+	*kernel.Dispatcher
+	disk     *disk
+	link     *clustertest.Station // to the registry
+	registry *registry.Registry
+	handlers map[string]func(context.Context, id.Station, []byte) (any, error)
+	cut      atomic.Bool // nobody reaches it, and it reaches nobody
+}
+
+func newNetwork(t *testing.T, names ...id.Station) *network {
+	t.Helper()
+	testenv.Parallel(t)
+	n := &network{t: t, registry: clustertest.NewMemory(), disk: storagetest.NewMemory(), stations: map[id.Station]*station{}}
+	for _, name := range names {
+		n.join(name)
+	}
+	return n
+}
+
+func (n *network) now() time.Time { return time.Now().Add(time.Duration(n.ahead.Load())) }
+
+// join starts a station.
+func (n *network) join(name id.Station) *station {
+	n.t.Helper()
+	log := slog.New(slog.DiscardHandler)
+	s := &station{name: name, net: n, link: n.registry.Station()}
+	s.disk = &disk{Queued: &storagetest.Queued{Storage: n.disk.Open(n.t, plugin.Config{Station: name, DataDir: string(name)})}}
+	var err error
+	s.registry, err = registry.Open(registry.Options{
+		Store: s.link, Station: name, File: filepath.Join(n.t.TempDir(), "registry"), Log: log, Active: func(id.Station) bool { return true },
+	})
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	boot, err := s.disk.Boot(n.t.Context())
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	s.Dispatcher = kernel.New(kernel.Options{
+		Station: name, Store: s.disk, Clock: hlc.NewClock(n.now, boot.High), Log: log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
+		Begin:     func(ctx context.Context, object id.Object) error { return s.Copies.Begin(ctx, object) },
+		Committed: func(c []storage.Commit) { s.Copies.Committed(c) },
+	})
+	s.Copies = replication.New(replication.Options{
+		Station: name, Folder: filepath.Join(n.t.TempDir(), "aside"), Registry: s.registry, Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,
+	})
+	s.handlers = s.Questions()
+	n.mu.Lock()
+	n.stations[name] = s
+	n.mu.Unlock()
+	ctx, cancel := context.WithCancel(context.Background())
+	var tasks sync.WaitGroup
+	tasks.Go(func() { s.registry.Run(ctx) })
+	tasks.Go(func() {
+		if err := s.Run(ctx); err != nil {
+			n.t.Error(err)
+		}
+	})
+	n.t.Cleanup(func() {
+		cancel()
+		tasks.Wait()
+		if err := s.Close(context.Background()); err != nil {
+			n.t.Error(err)
+		}
+	})
+	me := registry.Station{ID: name, Key: []byte(name)}
+	if err := s.registry.Found(n.t.Context(), me, "token"); err != nil {
+		n.t.Fatal(err)
+	}
+	if _, err := s.registry.AddStation(n.t.Context(), me, ""); err != nil {
+		n.t.Fatal(err)
+	}
+	for _, s := range n.stations {
+		if s.cut.Load() {
+			continue
+		}
+		if err := s.registry.Sync(n.t.Context()); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	return s
+}
+
+func (n *network) reach(from, to id.Station) *station {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if s := n.stations[to]; s != nil && to != from && !s.cut.Load() && !n.stations[from].cut.Load() {
+		return s
+	}
+	return nil
+}
+
+// Active implements copies.Peers.
+func (s *station) Active() (all []id.Station) {
+	s.net.mu.Lock()
+	names := slices.Sorted(maps.Keys(s.net.stations))
+	s.net.mu.Unlock()
+	return slices.DeleteFunc(names, func(name id.Station) bool { return s.net.reach(s.name, name) == nil })
+}
+
+// Ask implements copies.Peers.
+func (s *station) Ask(ctx context.Context, to id.Station, path string, question, answer any) error {
+	other := s.net.reach(s.name, to)
+	if other == nil {
+		return errs.New(errs.Unavailable, "home_down", "The station does not answer.")
+	}
+	b, raw := question.([]byte)
+	if !raw {
+		b, _ = json.Marshal(question)
+	}
+	s.net.thawed(to)
+	a, err := other.handlers[path](ctx, s.name, b)
+	if err != nil {
+		return err
+	}
+	if s.net.loses(s.name, path) {
+		return errs.New(errs.Unknown, "", "The answer is lost.")
+	}
+	if to, raw := answer.(*[]byte); raw {
+		*to = a.([]byte)
+		return nil
+	}
+	if b, err = json.Marshal(a); err != nil {
+		return err
+	}
+	return json.Unmarshal(b, answer)
+}
+
+// Fetch implements copies.Peers.
+func (s *station) Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error) {
+	other := s.net.reach(s.name, to)
+	if other == nil {
+		return nil, errs.New(errs.Unavailable, "home_down", "The station does not answer.")
+	}
+	if s.net.fetches != nil {
+		goOn := make(chan struct{})
+		s.net.fetches <- goOn
+		<-goOn
+	}
+	f, r, err := other.disk.ReadFile(ctx, object, file, 0)
+	if err == nil && f.Hash != hash {
+		return nil, errs.New(errs.Unavailable, "other_bytes", "The file has changed.")
+	}
+	return r, err
+}
+
+// create makes objects with a home.
+func (n *network) create(home id.Station, objects ...id.Object) {
+	n.t.Helper()
+	for _, object := range objects {
+		v := storage.Version{Hash: storage.Hash([]byte(object)), Text: []byte(object), Time: time.Now()}
+		if _, err := n.stations[home].registry.Publish(n.t.Context(), registry.Edit{Object: object, Path: string(object) + ".lua", Version: v}); err != nil {
+			n.t.Fatal(err)
+		}
+	}
+	for _, s := range n.stations {
+		for _, object := range objects {
+			s.Serve(object, kernel.Source{Version: 1, Program: noScript{}})
+		}
+	}
+	n.move(home, slices.DeleteFunc(slices.Clone(objects), func(object id.Object) bool { return n.stations[home].registry.Home(object) == home })...)
+}
+
+// cut parts a station from the others, or ends that.
+func (s *station) cutOff(off bool) {
+	s.cut.Store(off)
+	if off {
+		s.link.Disconnect()
+	} else {
+		s.link.Connect()
+	}
+}
+
+// move gives objects to a station.
+func (n *network) move(to id.Station, objects ...id.Object) {
+	n.t.Helper()
+	all := map[id.Object]id.Station{}
+	for _, object := range objects {
+		all[object] = to
+	}
+	r := n.stations[to].registry
+	if err := errors.Join(r.Sync(n.t.Context()), r.Move(n.t.Context(), all)); err != nil {
+		n.t.Fatal(err)
+	}
+}
+
+// set writes a key, at whichever station takes it.
+func (n *network) set(object id.Object, key, value string) {
+	n.t.Helper()
+	n.until("a home takes "+string(object), func() bool {
+		for _, s := range n.stations {
+			if !s.cut.Load() && s.registry.Home(object) == s.name && s.set(object, key, value) == nil {
+				return true
+			}
+		}
+		return false
+	})
+}
+
+// set writes a key on this station.
+func (s *station) set(object id.Object, key, value string) error {
+	return s.SetState(context.Background(), model.StateChange{Object: object, Key: key, Value: []byte(value)})
+}
+
+// occupy has an object run a call until end is called. It closes runs once that has begun.
+func (s *station) occupy(object id.Object, runs chan struct{}) (end func()) {
+	until := make(chan struct{})
+	s.Serve(object, kernel.Source{Version: 2, Program: long{runs, until}})
+	ended := make(chan struct{})
+	go func() {
+		defer close(ended)
+		_, _ = s.Invoke(context.Background(), model.Call{Object: object, Method: "GET"}) // there is no script
+	}()
+	return func() { close(until); <-ended }
+}
+
+// long is a script that takes long to load.
+type long struct{ runs, until chan struct{} }
+
+func (l long) NewVM(func()) (kernel.VM, error) {
+	close(l.runs)
+	<-l.until
+	return noScript{}.NewVM(nil)
+}
+
+// put writes a file on this station.
+func (s *station) put(object id.Object, name, content string) error {
+	u, err := s.disk.WriteFile(context.Background(), object, strings.NewReader(content))
+	if err == nil {
+		_, _, err = s.PutFile(context.Background(), model.FileChange{Object: object, Name: name}, 1, u)
+	}
+	return err
+}
+
+func (n *network) until(what string, ok func() bool) {
+	n.t.Helper()
+	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			for _, s := range n.stations {
+				n.t.Logf("%s: %+v %+v", s.name, s.Lag(), s.Copying())
+			}
+			n.t.Fatalf("this did not happen: %s", what)
+		}
+	}
+}
+
+// print gives what a station has of an object: state, files and log.
+func (s *station) print(object id.Object) string {
+	ctx := context.Background()
+	var b strings.Builder
+	stored, err := s.disk.Load(ctx, object)
+	fmt.Fprintf(&b, "%v at %v\n", err, kernel.PositionOf(stored.ObjectInfo))
+	for _, c := range stored.State {
+		fmt.Fprintf(&b, "%s %s %v %v\n", c.Key, c.Value, c.Deleted, c.Stamp)
+	}
+	files, err := s.disk.Files(ctx, storage.FilesQuery{Object: object, Limit: storage.MaxPage, Tombstones: true})
+	if err != nil {
+		s.net.t.Error(err)
+	}
+	for _, f := range files {
+		fmt.Fprintf(&b, "%s %s %v %v\n", f.Name, f.Hash, f.Deleted, f.Stamp)
+	}
+	for q := (storage.LogsQuery{Object: object, Oldest: true, Limit: storage.MaxPage}); ; {
+		page, err := s.disk.Logs(ctx, q)
+		if err != nil {
+			s.net.t.Error(err)
+		}
+		for _, e := range page.Entries {
+			fmt.Fprintf(&b, "%v %s %s\n", e.ID, e.Message, e.Fields)
+		}
+		if q.Cursor = page.Next; q.Cursor == "" {
+			return b.String()
+		}
+	}
+}
+
+// equal waits until all stations have the same of an object, and gives it.
+func (n *network) equal(object id.Object) string {
+	n.t.Helper()
+	var all []string
+	n.until("all copies of "+string(object)+" are equal", func() bool {
+		at := map[lineage.Position]bool{}
+		for _, s := range n.stations {
+			at[s.position(object)] = true
+		}
+		if len(at) > 1 { // to print them may take long
+			return false
+		}
+		all = all[:0]
+		for _, s := range n.stations {
+			all = append(all, s.print(object))
+		}
+		return len(slices.Compact(slices.Clone(all))) == 1
+	})
+	return all[0]
+}
+
+func (s *station) position(object id.Object) lineage.Position {
+	infos, err := s.disk.Objects(context.Background(), storage.ObjectsQuery{Prefix: string(object), Limit: 1})
+	if err != nil || len(infos) == 0 {
+		return 0
+	}
+	return kernel.PositionOf(infos[0])
+}
+
+func (noScript) HasSchedules() bool { return false }
+func (noScript) Recorded() bool     { return true }
+func (long) HasSchedules() bool     { return false }
+func (long) Recorded() bool         { return true }

@@ -1,0 +1,208 @@
+package replication
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// surveyTime is how long a station waits for the inventory of another one.
+const surveyTime = 5 * time.Second
+
+// inventory lists the branch files of a station.
+type inventory struct {
+	Pending   []Branch `json:"pending"`
+	Conflicts []Branch `json:"conflicts"` // not resolved on that station
+	Resolved  []Branch `json:"resolved"`
+
+	// Places are the positions of the station's replicas of the objects in Resolved. See mayResolve.
+	Places map[id.Object]lineage.Place `json:"places"`
+}
+
+func (c *Copies) inventory() inventory {
+	files := c.saved()
+	resolved := setOf(files[resolvedFile])
+	return inventory{
+		Pending:   files[pendingFile],
+		Conflicts: slices.DeleteFunc(files[conflictFile], func(b Branch) bool { return resolved[b] }),
+		Resolved:  files[resolvedFile],
+	}
+}
+
+func setOf(branches []Branch) map[Branch]bool {
+	set := make(map[Branch]bool, len(branches))
+	for _, b := range branches {
+		set[b] = true
+	}
+	return set
+}
+
+// digest lets stations with the same files skip sending their inventories.
+func (inv inventory) digest() string {
+	sum := sha256.Sum256(fmt.Append(nil, inv.Pending, inv.Conflicts, inv.Resolved))
+	return hex.EncodeToString(sum[:])
+}
+
+func (c *Copies) placesOf(branches []Branch) map[id.Object]lineage.Place {
+	places := map[id.Object]lineage.Place{}
+	for _, b := range branches {
+		places[b.Object] = c.look(b.Object).at
+	}
+	return places
+}
+
+// serveInventory returns this station's inventory, or nil if it matches the caller's digest.
+func (c *Copies) serveInventory(_ context.Context, _ id.Station, digest string) (*inventory, error) {
+	inv := c.inventory()
+	if inv.digest() == digest {
+		return nil, nil
+	}
+	inv.Places = c.placesOf(inv.Resolved)
+	return &inv, nil
+}
+
+// survey returns the inventories of this station and of the active stations that respond.
+func (c *Copies) survey(ctx context.Context) map[id.Station]inventory {
+	ctx, cancel := context.WithTimeout(ctx, surveyTime)
+	defer cancel()
+	own := c.inventory()
+	digest := own.digest()
+	all := cluster.Gather(c.Peers.Active(), func(station id.Station) (inventory, bool) {
+		var theirs *inventory
+		err := c.Peers.Ask(ctx, station, inventoryPath, digest, &theirs)
+		if err != nil {
+			c.Log.Debug("a station did not list its conflicts", "station", station, "error", err)
+			return inventory{}, false
+		}
+		if theirs == nil {
+			return own, true
+		}
+		return *theirs, true
+	})
+	all[c.Station] = own
+	return all
+}
+
+// maintainBranches settles pending branches and syncs conflicts after each call of wakeBranches, until Run ends.
+func (c *Copies) maintainBranches() {
+	damaged := map[model.Aside]bool{}
+	for {
+		select {
+		case <-c.ctx.Done():
+			return
+		case <-c.branchWork:
+		}
+		for _, b := range c.inventory().Pending {
+			err := c.settlePending(c.ctx, b)
+			if err != nil {
+				c.Log.Debug("a branch is still pending", "branch", b.Name(), "error", err)
+			}
+		}
+		err := c.syncConflicts(c.ctx, damaged)
+		if err != nil {
+			c.Log.Debug("conflicts are not in sync yet", "error", err)
+		}
+	}
+}
+
+func (c *Copies) wakeBranches() {
+	select {
+	case c.branchWork <- struct{}{}:
+	default:
+	}
+}
+
+// syncConflicts copies the conflicts and tombstones that this station lacks from the active stations. It adds the files
+// that turn out to be damaged to the given set, and does not download them again.
+func (c *Copies) syncConflicts(ctx context.Context, damaged map[model.Aside]bool) error {
+	inventories := c.survey(ctx)
+	own := inventories[c.Station]
+	delete(inventories, c.Station)
+	known := setOf(slices.Concat(own.Conflicts, own.Resolved))
+	var failures []error
+	for _, station := range slices.Sorted(maps.Keys(inventories)) {
+		inv := inventories[station]
+		for _, b := range inv.Conflicts {
+			if known[b] || damaged[b.conflict(station)] {
+				continue
+			}
+			err := c.copyConflict(ctx, station, b)
+			if errs.Is(err, errs.Corrupt) || errs.Is(err, errs.Invalid) {
+				c.Log.Warn("a conflict is damaged and cannot be replicated", "conflict", b.Name(), "station", station, "error", err)
+				damaged[b.conflict(station)] = true
+			}
+			failures = append(failures, err)
+		}
+		failures = append(failures, c.copyTombstones(ctx, inv))
+	}
+	return errors.Join(failures...)
+}
+
+func (c *Copies) copyConflict(ctx context.Context, from id.Station, b Branch) error {
+	c.copyingConflict.Store(true)
+	defer c.copyingConflict.Store(false)
+	return c.withConflict(ctx, b, from, func() error { return nil })
+}
+
+// receiveTombstones handles the request of announceResolved.
+func (c *Copies) receiveTombstones(ctx context.Context, _ id.Station, theirs inventory) (struct{}, error) {
+	return struct{}{}, c.copyTombstones(ctx, theirs)
+}
+
+// copyTombstones resolves the conflicts that another station has resolved, as far as mayResolve allows.
+func (c *Copies) copyTombstones(ctx context.Context, theirs inventory) error {
+	resolved := setOf(c.inventory().Resolved)
+	deadline := time.Now().Add(tick)
+	var failures []error
+	for _, b := range theirs.Resolved {
+		if resolved[b] {
+			continue
+		}
+		ok, err := c.mayResolve(ctx, b.Object, theirs, deadline)
+		if ok {
+			err = c.resolve(ctx, b)
+		}
+		failures = append(failures, err)
+	}
+	return errors.Join(failures...)
+}
+
+// mayResolve reports whether this station has stored everything that another station has of an object. A tombstone can arrive
+// before the commit that applied its conflict, and deleting the conflict then would leave the changes on the other disk alone.
+// The replica of a busy object is always a little behind, so mayResolve waits for it until the deadline.
+func (c *Copies) mayResolve(ctx context.Context, object id.Object, theirs inventory, deadline time.Time) (bool, error) {
+	if slices.ContainsFunc(theirs.Pending, func(b Branch) bool { return b.Object == object }) {
+		return false, nil
+	}
+	for _, b := range theirs.Conflicts { // the commit that applied one conflict may be part of another
+		if b.Object == object && !c.has(b, conflictFile) && !c.has(b, resolvedFile) {
+			return false, nil
+		}
+	}
+	place := theirs.Places[object]
+	for place.Position > 0 {
+		tip, err := c.Dispatch.Tip(ctx, object)
+		if err != nil {
+			return false, err
+		}
+		if tip.Copy().Has(place) {
+			break
+		}
+		if time.Now().After(deadline) {
+			return false, nil
+		}
+		pause(ctx, gatherTime)
+	}
+	return true, nil
+}

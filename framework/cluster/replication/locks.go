@@ -1,0 +1,27 @@
+package replication
+
+import (
+	"context"
+	"sync"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// locks are one lock for each object. The zero value is ready.
+type locks struct{ all sync.Map }
+
+func (l *locks) of(object id.Object) *semaphore.Weighted {
+	s, ok := l.all.Load(object)
+	if !ok {
+		s, _ = l.all.LoadOrStore(object, semaphore.NewWeighted(1))
+	}
+	return s.(*semaphore.Weighted)
+}
+
+// lock waits for the lock of an object, until ctx ends.
+func (l *locks) lock(ctx context.Context, object id.Object) (unlock func(), err error) {
+	s := l.of(object)
+	return func() { s.Release(1) }, s.Acquire(ctx, 1)
+}

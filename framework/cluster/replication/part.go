@@ -1,0 +1,238 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// partBytes is about how much a part has at most, beside the bytes of files.
+const partBytes = 8 << 20
+
+// partQuestion asks for what a station's copy has and another one, which was there before, has not.
+type partQuestion struct {
+	Object id.Object  `json:"object"`
+	Since  kernel.Tip `json:"since"`
+	Home   bool       `json:"home"` // the object's home asks, or the station itself; others need what the home has
+}
+
+// part answers a copy that catches up with this station, and a home that needs this one's copy.
+func (c *Copies) part(ctx context.Context, from id.Station, q partQuestion) (kernel.Part, error) {
+	c.mu.Lock()
+	if queue := c.queues[from]; queue != nil {
+		queue.catchUps++
+	}
+	c.mu.Unlock()
+	if !c.look(q.Object).open && !q.Home {
+		return kernel.Part{}, errs.New(errs.Unavailable, notHome, "The station %q has not begun to run the object %q.", c.Station, q.Object)
+	}
+	if q.Since.Position > 0 {
+		tip, err := c.Dispatch.Tip(ctx, q.Object)
+		if err != nil || !tip.Copy().Has(q.Since.Place()) {
+			return kernel.Part{To: tip, Parted: true}, err
+		}
+	}
+	return c.Dispatch.Part(ctx, q.Object, q.Since, partBytes)
+}
+
+// notHome is the code of the error of a station that has not begun to run an object.
+const notHome = "not_home"
+
+// askPart asks a station for a part, this one too.
+func (c *Copies) askPart(ctx context.Context, from id.Station, object id.Object, since kernel.Tip) (p kernel.Part, err error) {
+	l, _ := c.Registry.Line(object)
+	q := partQuestion{object, since, l.Home == c.Station || from == c.Station}
+	if from == c.Station {
+		return c.part(ctx, from, q)
+	}
+	return p, c.Peers.Ask(ctx, from, partPath, q, &p)
+}
+
+// pull brings a copy to where that of another station is, which has all that this one has. Epoch is
+// that of the home that needs it. If this replica has commits that the other one lacks, pull saves them as a branch first.
+// The caller has the lock for pulling.
+func (c *Copies) pull(ctx context.Context, object id.Object, from id.Station, epoch uint64) error {
+	tip, err := c.tip(ctx, object)
+	if err != nil {
+		return err
+	}
+	life := tip.Life
+	if tip.Position == 0 && tip != (kernel.Tip{Life: life}) { // an earlier attempt ended between two parts
+		tip, err = kernel.Tip{}, c.reset(ctx, object)
+	}
+	staged := snapshot{replaces: tip.Place(), includes: tip.Place()}
+	defer staged.clear()
+	replace := false // parts go to staged, not to the replica
+	for err == nil {
+		var p kernel.Part
+		if p, err = c.askPart(ctx, from, object, tip); err != nil {
+			break
+		}
+		if p.Parted && p.To.Life != life {
+			return otherLife(object)
+		}
+		if p.Parted {
+			err = c.giveUp(ctx, object, from, tip, p.To)
+			tip, replace, staged.includes = kernel.Tip{}, true, p.To.Place()
+			continue
+		}
+		if p.Large && tip.Position > 0 || tip.Misses(p.Forgotten) { // too much has changed for one commit, or it is not known what
+			tip, replace = kernel.Tip{}, staged.replaces.Position > 0
+			staged.clear()
+			if !replace {
+				err = c.reset(ctx, object)
+			}
+			continue
+		}
+		commit := storage.Commit{Object: object, State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from}}
+		if !p.Large {
+			if p.To.Life != life {
+				return otherLife(object)
+			}
+			commit.Position, commit.Forget, commit.Runs, commit.Due = uint64(p.To.Position), p.Forgotten, p.To.Runs, p.To.Due
+			if commit.Files, err = c.fetchChanged(ctx, object, from, p.Files, commit.Stamp, replace); err != nil {
+				break
+			}
+		}
+		switch {
+		case !replace:
+			err = c.storePart(ctx, epoch, tip.Place(), commit)
+		case p.Large:
+			err = staged.stage(c.Folder, commit)
+		default:
+			err = c.install(ctx, epoch, &staged, commit)
+		}
+		if err != nil {
+			c.drop(ctx, commit)
+			break
+		}
+		c.count(&commit)
+		if !p.Large {
+			break
+		}
+		tip = p.To
+	}
+	return err
+}
+
+// giveUp saves the commits of this replica that the one on another station lacks. If that station is the home, giveUp offers
+// them to it. A station that is about to become the home settles them itself once the object is open.
+func (c *Copies) giveUp(ctx context.Context, object id.Object, from id.Station, own, other kernel.Tip) error {
+	b, err := c.saveBranch(ctx, object, own, other)
+	if err != nil {
+		return err
+	}
+	l, _ := c.Registry.Line(object)
+	if l.Home == from {
+		return c.offer(ctx, from, b, own.Runs)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.object(object).saved = true
+	return nil
+}
+
+// otherLife is the error of copies of which one has not heard yet that the object was deleted.
+func otherLife(object id.Object) error {
+	return errs.New(errs.Unavailable, "other_life", "The object %q was deleted, and not all stations know that yet.", object)
+}
+
+// storePart stores a part, unless a later home has asked this station to stop.
+func (c *Copies) storePart(ctx context.Context, epoch uint64, before lineage.Place, commit storage.Commit) error {
+	if lineage.Position(commit.Position) == before.Position && len(commit.State)+len(commit.Entries)+len(commit.Files) == 0 {
+		return nil
+	}
+	unlock, err := c.writing.lock(ctx, commit.Object)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if epoch < c.look(commit.Object).yielded {
+		return c.moved(commit.Object)
+	}
+	return c.write(ctx, commit.Object, before, commit)
+}
+
+// fetchChanged fetches the files of a station's copy that this one has not, and gives the changes
+// that make them equal. With replace, it fetches all files, because this replica is about to be emptied.
+func (c *Copies) fetchChanged(
+	ctx context.Context, object id.Object, from id.Station, table []storage.File, stamp hlc.Stamp, replace bool,
+) (changes []storage.FileChange, err error) {
+	var all []storage.File
+	if !replace {
+		all, err = kernel.AllFiles(ctx, c.Store, object)
+	}
+	if err != nil {
+		return nil, err
+	}
+	own := map[string]storage.File{}
+	for _, f := range all {
+		own[f.Name] = f
+	}
+	defer func() {
+		if err != nil {
+			c.drop(ctx, storage.Commit{Object: object, Files: changes})
+		}
+	}()
+	for _, f := range table {
+		has, known := own[f.Name]
+		delete(own, f.Name)
+		if known && has.Stamp == f.Stamp {
+			continue
+		}
+		change := storage.FileChange{File: f}
+		if !f.Deleted {
+			if change.Upload, err = c.fetch(ctx, object, from, f); err != nil {
+				return changes, err
+			}
+		}
+		changes = append(changes, change)
+	}
+	for name, f := range own {
+		if !f.Deleted {
+			changes = append(changes, storage.FileChange{File: storage.File{Name: name, Time: time.Now().UTC(), Stamp: stamp, Deleted: true}})
+		}
+	}
+	return changes, nil
+}
+
+// fetch puts the bytes of a file aside for a commit.
+func (c *Copies) fetch(ctx context.Context, object id.Object, from id.Station, f storage.File) (upload string, err error) {
+	r, err := c.read(ctx, object, from, &f)
+	if err != nil {
+		return "", err
+	}
+	u, err := c.Store.WriteFile(ctx, object, r)
+	return u.ID, errors.Join(err, r.Close())
+}
+
+// read reads a file of a station's copy, this one's too.
+func (c *Copies) read(ctx context.Context, object id.Object, from id.Station, f *storage.File) (io.ReadCloser, error) {
+	if from != c.Station {
+		return c.Peers.Fetch(ctx, from, object, f.Name, f.Hash)
+	}
+	has, r, err := c.Store.ReadFile(ctx, object, f.Name, 0)
+	if err == nil && has.Hash != f.Hash {
+		err = errors.Join(errs.New(errs.Unavailable, "", "The file %q has changed.", f.Name), r.Close())
+	}
+	return r, err
+}
+
+// drop removes the uploads of a commit that was not stored.
+func (c *Copies) drop(ctx context.Context, commit storage.Commit) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTime)
+	defer cancel()
+	for _, f := range commit.Files {
+		if f.Upload != "" {
+			_ = c.Store.DropUpload(ctx, commit.Object, f.Upload) // it is gone by itself in an hour
+		}
+	}
+}

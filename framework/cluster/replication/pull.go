@@ -1,0 +1,182 @@
+package replication
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// pullsAtOnce is how many objects catch up at once.
+const pullsAtOnce = 8
+
+// pulls are the objects that have to catch up. Copies.mu guards it.
+type pulls struct {
+	wanted  map[id.Object]*wanted
+	waiting []id.Object        // of wanted, in the order in which they begin
+	more    *sync.Cond         // there are, or Run ends
+	behind  map[id.Station]int // how many of wanted have each home
+}
+
+type wanted struct {
+	home  id.Station // that said so
+	first bool       // it counts for Copying: it was wanted when the station began
+	again bool       // the home has told of more since the attempt began
+	epoch uint64     // the latest of which a home has told
+	// last is closed when an attempt has ended for which commits of the home wait, see catchUpOne; nil in others.
+	last chan struct{}
+}
+
+// scheduleCatchUp has an object catch up with its home, which has told of an epoch. The caller holds c.mu.
+func (c *Copies) scheduleCatchUp(object id.Object, home id.Station, epoch uint64) {
+	p := &c.pulls
+	if w := p.wanted[object]; w != nil {
+		w.again, w.epoch = true, max(w.epoch, epoch)
+		return
+	}
+	w := &wanted{home: home, first: !c.compared, epoch: epoch}
+	p.wanted[object] = w
+	p.behind[home]++
+	p.enqueue(object)
+	if w.first {
+		c.joined.Objects++
+	}
+}
+
+func (p *pulls) enqueue(object id.Object) {
+	p.waiting = append(p.waiting, object)
+	p.more.Signal()
+}
+
+// catchUp has the objects that are wanted catch up, one after the other, until Run ends.
+func (c *Copies) catchUp() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for p := &c.pulls; ; {
+		for len(p.waiting) == 0 && c.ctx.Err() == nil {
+			p.more.Wait()
+		}
+		if c.ctx.Err() != nil {
+			return
+		}
+		object := p.waiting[0]
+		p.waiting = p.waiting[1:]
+		p.wanted[object].again = false
+		c.mu.Unlock()
+		c.catchUpOne(object)
+		c.mu.Lock()
+	}
+}
+
+// catchUpOne has an object catch up. What the home commits meanwhile is missing afterwards, so a busy home
+// would always be ahead: a second attempt gets that, and what is committed then waits in storeOne.
+func (c *Copies) catchUpOne(object id.Object) {
+	wanted, err := c.catchUpWithHome(c.ctx, object)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := c.pulls.wanted[object]
+	if err == nil && wanted && w.again {
+		w.again, w.last = false, make(chan struct{})
+		c.mu.Unlock()
+		wanted, err = c.catchUpWithHome(c.ctx, object)
+		c.mu.Lock()
+		close(w.last)
+		w.last = nil
+	}
+	if l, _ := c.Registry.Line(object); err == nil && !wanted && w.epoch > l.Epoch { // else nobody would tell of it again
+		err = errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", w.epoch)
+	}
+	if err != nil {
+		c.Log.Debug("a copy has not caught up yet", "object", object, "error", err)
+		after := tick
+		if errs.From(err).Code == notHome { // it is about to begin
+			after = yieldTime
+		}
+		time.AfterFunc(after, func() {
+			c.mu.Lock()
+			defer c.mu.Unlock()
+			c.pulls.enqueue(object)
+		})
+		return
+	}
+	if w.first {
+		w.first = false
+		c.joined.Copied++
+	}
+	if wanted && w.again {
+		c.pulls.enqueue(object)
+		return
+	}
+	delete(c.pulls.wanted, object)
+	c.pulls.behind[w.home]--
+}
+
+// catchUpWithHome brings this station's copy of an object to where its home is. What the copy has beside the
+// line goes to the home first. Wanted is false if there is nobody to catch up with.
+func (c *Copies) catchUpWithHome(ctx context.Context, object id.Object) (wanted bool, err error) {
+	unlock, err := c.pulling.lock(ctx, object)
+	if err != nil {
+		return true, err
+	}
+	defer unlock()
+	l, known := c.Registry.Line(object)
+	switch {
+	case !known && l.Epoch == 0:
+		return true, errs.New(errs.Unavailable, "", "The registry has not heard yet of the object %q.", object)
+	case !known, l.Home == c.Station: // it was deleted, or this station is about to begin
+		return false, nil
+	}
+	tip, err := c.tip(ctx, object)
+	switch {
+	case err != nil:
+		return true, err
+	case c.look(object).open: // it may still write
+		return true, errs.New(errs.Unavailable, "", "The object %q has not stopped here yet.", object)
+	case tip.Position.Epoch() > l.Begun:
+		return true, errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", tip.Position.Epoch())
+	}
+	return true, c.pull(ctx, object, l.Home, l.Epoch)
+}
+
+// tip asks storage how far a copy is, and remembers that.
+func (c *Copies) tip(ctx context.Context, object id.Object) (kernel.Tip, error) {
+	unlock, err := c.writing.lock(ctx, object)
+	if err != nil {
+		return kernel.Tip{}, err
+	}
+	defer unlock()
+	tip, err := c.Dispatch.Tip(ctx, object)
+	if err != nil {
+		return tip, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	o := c.object(object)
+	o.at, o.known = tip.Place(), true
+	return tip, nil
+}
+
+// reset empties a copy that goes on from another one. The caller has the lock for pulling.
+func (c *Copies) reset(ctx context.Context, object id.Object) error {
+	unlock, err := c.writing.lock(ctx, object)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	return c.resetLocked(ctx, object)
+}
+
+// resetLocked is reset for a caller that also holds the writing lock.
+func (c *Copies) resetLocked(ctx context.Context, object id.Object) error {
+	if err := c.Dispatch.Reset(ctx, object); err != nil {
+		return err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.object(object).at = lineage.Place{}
+	return nil
+}

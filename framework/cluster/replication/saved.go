@@ -1,0 +1,337 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/archive"
+	"github.com/dbbasic/station/sdk/storage/folder"
+)
+
+// A saved branch is a file in the folder: an archive like those of "station export", but with the changes only.
+// The extension says what state the branch is in.
+const (
+	draftFile    = ".draft" // being written
+	pendingFile  = ".open"  // complete, but neither joined into this station's replica nor stored here as a conflict
+	conflictFile = ".tar"   // a conflict
+	resolvedFile = ".done"  // the tombstone of a conflict that was applied or discarded; empty
+)
+
+// saved returns the branches in the folder by their extension.
+func (c *Copies) saved() map[string][]Branch {
+	c.renaming.Lock()
+	files, err := os.ReadDir(c.Folder)
+	c.renaming.Unlock()
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the first branch creates the folder
+		c.Log.Error("conflicts cannot be listed", "error", err)
+	}
+	all := map[string][]Branch{}
+	for _, f := range files {
+		kind := filepath.Ext(f.Name())
+		b, ok := parseBranch(strings.TrimSuffix(f.Name(), kind))
+		if ok {
+			all[kind] = append(all[kind], b)
+		}
+	}
+	return all
+}
+
+func (c *Copies) file(b Branch, kind string) string { return filepath.Join(c.Folder, b.Name()+kind) }
+
+func (c *Copies) has(b Branch, kind string) bool {
+	_, err := os.Stat(c.file(b, kind))
+	return err == nil
+}
+
+func (c *Copies) rename(from, to string) error {
+	c.renaming.Lock()
+	defer c.renaming.Unlock()
+	return folder.Rename(from, to)
+}
+
+// removeDrafts deletes the files that were being written when the station last stopped.
+func (c *Copies) removeDrafts() {
+	files, _ := os.ReadDir(c.Folder) // saved reports errors
+	for _, f := range files {
+		if filepath.Ext(f.Name()) != draftFile {
+			continue
+		}
+		err := os.Remove(filepath.Join(c.Folder, f.Name()))
+		if err != nil {
+			c.Log.Warn("an incomplete file cannot be removed", "error", err)
+		}
+	}
+}
+
+// storeConflict turns a pending branch into a conflict. The caller holds the branch lock.
+func (c *Copies) storeConflict(b Branch) error {
+	if c.has(b, resolvedFile) {
+		return os.Remove(c.file(b, pendingFile))
+	}
+	c.Log.Warn(`changes were stored as a conflict: see "station aside"`, "conflict", b.Name(), "object", b.Object, "station", b.Station)
+	return c.rename(c.file(b, pendingFile), c.file(b, conflictFile))
+}
+
+// markResolved replaces a conflict with its tombstone. The caller holds the branch lock.
+func (c *Copies) markResolved(b Branch) error {
+	err := c.writeSaved(b, resolvedFile, func(*os.File) error { return nil })
+	if err != nil || !c.has(b, conflictFile) {
+		return err
+	}
+	return os.Remove(c.file(b, conflictFile))
+}
+
+// saveBranch saves the commits of this station's replica that another replica lacks as a pending branch.
+// The caller holds the pulling lock.
+func (c *Copies) saveBranch(ctx context.Context, object id.Object, own, other kernel.Tip) (Branch, error) {
+	b := Branch{object, c.Station, own.Place()}
+	since, err := tipOf(other.Copy().Common(b.copy(&Content{Runs: own.Runs})))
+	if err != nil {
+		return b, err
+	}
+	content, err := c.readBranch(ctx, b, since)
+	if err != nil {
+		return b, err
+	}
+	content.Runs, content.Base = own.Runs, since.Position.Number()
+	return b, c.writeSaved(b, pendingFile, func(w *os.File) error {
+		return content.write(w, b, func(f *storage.File) (io.ReadCloser, error) { return c.read(ctx, object, c.Station, f) })
+	})
+}
+
+// writeSaved creates a file of a branch atomically and durably.
+func (c *Copies) writeSaved(b Branch, kind string, write func(*os.File) error) error {
+	err := errors.Join(b.validate(), folder.Make(c.Folder))
+	if err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(c.Folder, "*"+draftFile)
+	if err != nil {
+		return err
+	}
+	err = errors.Join(write(f), f.Sync(), f.Close())
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return c.rename(f.Name(), c.file(b, kind))
+}
+
+// savedQuestion asks a station for the bytes of a branch that it has saved.
+type savedQuestion struct {
+	Branch Branch `json:"branch"`
+	Kind   string `json:"kind"` // pendingFile or conflictFile
+	From   int64  `json:"from"`
+}
+
+// fetchSaved copies a file of a branch from another station. It rejects a damaged file, so that damage does not spread.
+func (c *Copies) fetchSaved(ctx context.Context, from id.Station, b Branch, kind string) error {
+	return c.writeSaved(b, kind, func(f *os.File) error {
+		for q := (savedQuestion{Branch: b, Kind: kind}); ; {
+			var piece []byte
+			err := c.Peers.Ask(ctx, from, savedPath, q, &piece)
+			if err != nil {
+				return err
+			}
+			if len(piece) == 0 {
+				return archive.Read(io.NewSectionReader(f, 0, q.From), verifier{})
+			}
+			if _, err := f.Write(piece); err != nil {
+				return err
+			}
+			q.From += int64(len(piece))
+		}
+	})
+}
+
+// savedPiece answers fetchSaved; nothing stands for the end.
+func (c *Copies) savedPiece(_ context.Context, _ id.Station, q savedQuestion) ([]byte, error) {
+	if !slices.Contains(c.saved()[q.Kind], q.Branch) {
+		return nil, errs.New(errs.NotFound, "", "The station %q has not saved the branch %q.", c.Station, q.Branch.Name())
+	}
+	f, err := os.Open(c.file(q.Branch, q.Kind))
+	if err != nil {
+		return nil, err
+	}
+	piece, err := io.ReadAll(io.NewSectionReader(f, q.From, partBytes))
+	return piece, errors.Join(err, f.Close())
+}
+
+// verifier is an archive.Sink that discards what it reads.
+type verifier struct{}
+
+func (verifier) Begin(archive.Header) error      { return nil }
+func (verifier) State(storage.StateChange) error { return nil }
+func (verifier) Version(storage.Version) error   { return nil }
+func (verifier) Entry(storage.Entry) error       { return nil }
+
+func (verifier) File(f storage.File, content io.Reader) error {
+	if f.Deleted {
+		return nil
+	}
+	_, err := io.Copy(io.Discard, content)
+	return err
+}
+
+// tipOf gives what a copy like this one names when it asks for what follows.
+func tipOf(c lineage.Copy) (tip kernel.Tip, err error) {
+	if c.Position == 0 {
+		return tip, nil
+	}
+	tip = kernel.Tip{Position: c.Position, Stamp: c.Stamp, Runs: lineage.FormatRuns(c.Runs)}
+	if c.Entry != "" {
+		tip.Entry, err = id.ParseEntry(c.Entry)
+	}
+	return tip, err
+}
+
+// unlogged gives the log entries of a branch that the object has not got yet: of stations that were cut off
+// together, each has those of the others too.
+func (c *Copies) unlogged(ctx context.Context, object id.Object, shared lineage.Copy, entries []storage.Entry) ([]storage.Entry, error) {
+	since, err := tipOf(shared)
+	logged := map[id.Entry]bool{}
+	for more := true; more && err == nil; {
+		var p kernel.Part
+		p, err = c.askPart(ctx, c.Station, object, since)
+		for i := range p.Entries {
+			logged[p.Entries[i].ID] = true
+		}
+		since, more = p.To, p.Large
+	}
+	return slices.DeleteFunc(slices.Clone(entries), func(e storage.Entry) bool { return logged[e.ID] }), err
+}
+
+// Content is what a branch has changed.
+type Content struct {
+	State   []storage.StateChange
+	Files   []storage.FileChange
+	Entries []storage.Entry
+
+	Forgotten hlc.Time // deletions up to it are missing
+	Runs      string   // of the copy, see dispatch.Tip
+	Base      uint64   // the number of the commit that the changes follow
+}
+
+// readBranch reads the changes of this station's replica after since.
+func (c *Copies) readBranch(ctx context.Context, b Branch, since kernel.Tip) (Content, error) {
+	var content Content
+	state := map[string]storage.StateChange{}
+	for at := since; ; {
+		p, err := c.askPart(ctx, c.Station, b.Object, at)
+		if err != nil {
+			return content, err
+		}
+		for _, change := range p.State {
+			state[change.Key] = change
+		}
+		content.Entries = append(content.Entries, p.Entries...)
+		if at = p.To; p.Large {
+			continue
+		}
+		content.Forgotten = p.Forgotten
+		for _, f := range p.Files {
+			if f.Stamp.Time > since.Stamp {
+				content.Files = append(content.Files, storage.FileChange{File: f})
+			}
+		}
+		break
+	}
+	for _, change := range state {
+		content.State = append(content.State, change)
+	}
+	slices.SortFunc(content.State, func(a, b storage.StateChange) int { return strings.Compare(a.Key, b.Key) })
+	slices.SortFunc(content.Files, func(a, b storage.FileChange) int { return strings.Compare(a.Name, b.Name) })
+	return content, nil
+}
+
+func (t Content) write(w io.Writer, b Branch, bytes func(*storage.File) (io.ReadCloser, error)) error {
+	a, err := archive.NewWriter(w, archive.Header{
+		Object:      b.Object,
+		Incarnation: 1,
+		Sequence:    t.Base + 1,
+		Forgotten:   t.Forgotten,
+		Runs:        t.Runs,
+	})
+	if err == nil {
+		err = a.State(t.State)
+	}
+	if err == nil {
+		err = a.Versions(nil, nil)
+	}
+	if err == nil {
+		files := make([]storage.File, len(t.Files))
+		for i := range t.Files {
+			files[i] = t.Files[i].File
+		}
+		err = a.Files(files, bytes)
+	}
+	for i := range t.Entries {
+		if err == nil {
+			err = a.Entry(&t.Entries[i])
+		}
+	}
+	if err == nil {
+		err = a.Close()
+	}
+	return err
+}
+
+// readSaved reads a branch. Upload puts the bytes of a file aside for a commit; nil if nobody needs them.
+func (c *Copies) readSaved(b Branch, kind string, upload func(io.Reader) (storage.Upload, error)) (Content, error) {
+	f, err := os.Open(c.file(b, kind))
+	if err != nil {
+		return Content{}, err
+	}
+	s := &sink{upload: upload}
+	err = archive.Read(f, s)
+	return s.Content, errors.Join(err, f.Close())
+}
+
+// sink takes the changes out of an archive.
+type sink struct {
+	Content
+	upload func(io.Reader) (storage.Upload, error)
+}
+
+var _ archive.Sink = (*sink)(nil)
+
+func (*sink) Version(storage.Version) error { return nil }
+
+func (s *sink) Begin(h archive.Header) error {
+	s.Forgotten, s.Runs, s.Base = h.Forgotten, h.Runs, h.Sequence-1
+	return nil
+}
+
+func (s *sink) State(c storage.StateChange) error {
+	s.Content.State = append(s.Content.State, c)
+	return nil
+}
+
+func (s *sink) File(f storage.File, content io.Reader) error {
+	change := storage.FileChange{File: f}
+	if !f.Deleted && s.upload != nil {
+		u, err := s.upload(content)
+		if err != nil {
+			return err
+		}
+		change.Upload = u.ID
+	}
+	s.Files = append(s.Files, change)
+	return nil
+}
+
+func (s *sink) Entry(e storage.Entry) error {
+	s.Entries = append(s.Entries, e)
+	return nil
+}

@@ -1,0 +1,110 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"io"
+	"os"
+
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/kernelside"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/folder"
+)
+
+// snapshot stages a complete download of an object that will replace this station's replica. The replica stays intact until
+// the last part has arrived: all replicas may be replaced at the same time, and the source may lose its disk meanwhile.
+type snapshot struct {
+	replaces lineage.Place // of the replica
+	includes lineage.Place // a commit that the download must contain, or changes of the replica would be lost
+
+	file  *os.File // holds all parts but the last; nil while there are none
+	sizes []int    // of the parts in the file
+}
+
+// stage appends a part to the snapshot's temporary file in dir.
+func (s *snapshot) stage(dir string, part storage.Commit) error {
+	encoded, err := kernelside.EncodeCommits([]storage.Commit{part})
+	if err != nil {
+		return err
+	}
+	if s.file == nil {
+		s.file, err = createUnnamed(dir)
+		if err != nil {
+			return err
+		}
+	}
+	s.sizes = append(s.sizes, len(encoded))
+	_, err = s.file.Write(encoded)
+	return err
+}
+
+// createUnnamed creates a file that disappears when it is closed or the process ends.
+func createUnnamed(dir string) (*os.File, error) {
+	err := folder.Make(dir)
+	if err != nil {
+		return nil, err
+	}
+	f, err := os.CreateTemp(dir, "*"+draftFile)
+	if err != nil {
+		return nil, err
+	}
+	err = os.Remove(f.Name())
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// clear drops the staged parts.
+func (s *snapshot) clear() {
+	if s.file != nil {
+		_ = s.file.Close() // its content is no longer needed
+	}
+	s.file, s.sizes = nil, nil
+}
+
+// install replaces the replica with the staged parts and the last one, unless a later home has asked this station to stop.
+// The caller holds the pulling lock.
+func (c *Copies) install(ctx context.Context, epoch uint64, s *snapshot, last storage.Commit) error {
+	object := last.Object
+	unlock, err := c.writing.lock(ctx, object)
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	now := c.look(object)
+	if epoch < now.yielded {
+		return c.moved(object)
+	}
+	position := lineage.Position(last.Position)
+	download := lineage.Copy{Position: position, Runs: lineage.ParseRuns(last.Runs, position)}
+	if now.at != s.replaces || !download.Has(s.includes) {
+		return errs.New(errs.Unavailable, "", "The history of the object %q changed while it was being copied.", object)
+	}
+	err = c.resetLocked(ctx, object)
+	if err != nil {
+		return err
+	}
+	var offset int64
+	for _, size := range s.sizes {
+		encoded, err := io.ReadAll(io.NewSectionReader(s.file, offset, int64(size)))
+		if err != nil {
+			return err
+		}
+		offset += int64(size)
+		parts, err := kernelside.DecodeCommits(encoded)
+		if err != nil {
+			return err
+		}
+		err = c.write(ctx, object, lineage.Place{}, parts[0])
+		if err != nil {
+			return err
+		}
+	}
+	if position == 0 { // the source has no data
+		return nil
+	}
+	return c.write(ctx, object, lineage.Place{}, last)
+}

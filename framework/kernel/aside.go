@@ -1,0 +1,368 @@
+package kernel
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// aside is what a call has that lets others of its object run before it has ended, since it runs for long or waits. It
+// goes on with a copy of the state, its own changes included, and with its VM, whose locals are as old as the copy.
+// Before it commits, calls another object or reads what storage alone has, it takes its turn again, ahead of calls that
+// have not begun. If the object has changed meanwhile, the call runs again from its beginning, this time with the
+// write lock (see lock.go).
+//
+// So all calls end as if they had run one after another: one that changes nothing where it stepped aside, others where
+// they commit. Log entries alone are no change, and stand where the call ended.
+type aside struct {
+	own   *live    // what the call reads and changes
+	at    uint64   // the object's version that own is a copy of
+	seen  *pending // the newest commit in own
+	vm    warmVM
+	waits bool // else it runs on, or holds much memory
+
+	sideEffects bool // the call has had side effects, or is about to
+}
+
+const (
+	maxWaiting = 256                   // calls of one object that wait aside, or run on: each has a VM of about 60 KB
+	maxSpares  = 4                     // VMs that an object keeps beside its own
+	slice      = 10 * time.Millisecond // after which a script yields, see luahost.Request
+)
+
+// yield is called by the script of a call that runs for long, again and again. It steps aside once it has run for longer
+// than the next call may wait until the script is loaded.
+func (tx *transaction) yield() {
+	if tx.ran += slice; tx.ran >= tx.load {
+		_ = tx.stepAside(false) // which has no errors
+	}
+	tx.o.d.pass()
+}
+
+// wait runs work that waits, or that takes long without the VM, while the object's next calls run. An error means that
+// the work did not run.
+func (tx *transaction) wait(work func()) error {
+	tx.o.d.long()
+	if tx.load > slice && tx.aside == nil {
+		work = tx.begin(work)
+	} else if err := tx.stepAside(true); err != nil {
+		return err
+	}
+	tx.o.d.aside(work)
+	return nil
+}
+
+// begin is wait's for a script that loads slowly: only if the work takes longer than that does the call step aside. It
+// gives what waits for the rest of the work.
+func (tx *transaction) begin(work func()) (rest func()) {
+	ended := make(chan struct{})
+	go func() { defer close(ended); work() }()
+	var late error
+	tx.o.d.aside(func() { late = waitUntil(context.Background(), time.Now().Add(tx.load), ended) })
+	if late != nil {
+		_ = tx.stepAside(true) // where too many are aside it keeps its turn
+	}
+	return func() { <-ended }
+}
+
+// stepAside detaches the call so that the object's next call can start. waits is false for a call that keeps computing.
+// A call that must not be rerun, or has been twice, stays in the mailbox unless it is waiting for a request. An error ends the call.
+func (tx *transaction) stepAside(waits bool) error {
+	if tx.aside != nil || !tx.locked && (tx.reached || tx.task.runs > 1) {
+		return nil
+	}
+	return tx.detach(detachment{waits: waits, locks: tx.wantsLock(), sideEffects: tx.locked})
+}
+
+// detachment describes how a call leaves the mailbox.
+type detachment struct {
+	waits bool // the call is about to wait; otherwise it keeps computing
+	locks bool // the call takes the write lock
+	must  bool // the call cannot continue in the mailbox
+
+	sideEffects bool // see aside
+}
+
+// detach moves the call to a snapshot of the state and lets the mailbox continue, if letGo allows it.
+func (tx *transaction) detach(how detachment) error {
+	o := tx.o
+	a, err := o.letGo(how)
+	if a == nil {
+		return err
+	}
+	tx.aside = a
+	touched, files := tx.touched, tx.files // which the copy has
+	touched.undo(&o.live.state)
+	files.undo(o.live.files)
+	o.vm = warmVM{}
+	if t := tx.task; t.away {
+		t.endTurn()
+	} else {
+		t.away = true
+		o.pass()
+	}
+	return nil
+}
+
+// endTurn gives up a turn that the call has taken again, if it has.
+func (t *task) endTurn() {
+	if t.release != nil {
+		t.release()
+		t.release = nil
+	}
+}
+
+// letGo returns a snapshot for a call that may detach, or nil if it stays in the mailbox.
+//
+// A call that keeps computing detaches only if another task is waiting. No more of them detach than scripts may run at
+// once: the next one stays, so that the cache in its locals survives, unless a resumed call or the station's own work is
+// waiting. Waiting calls that hold much memory count among them. The holder of the write lock may always wait detached.
+func (o *object) letGo(how detachment) (*aside, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	next := o.firstRunnable()
+	alone := next < 0
+	locks := how.locks && o.lock == nil
+	light := how.waits && o.vm.Size() <= luahost.Uncounted
+	switch {
+	case locks && how.waits:
+	case light && o.waiting >= maxWaiting, !light && how.must && o.running >= maxWaiting:
+		return nil, o.tooMany(maxWaiting)
+	case light, how.must:
+	case alone && !how.waits, o.running >= maxWaiting:
+		return nil, nil
+	case o.running >= o.d.Limits.VMs && (alone || o.queue[next].rank == arrived):
+		return nil, nil
+	}
+	if light {
+		o.waiting++
+	} else {
+		o.running++
+	}
+	a := &aside{own: o.live.copy(), at: o.version, seen: o.latest, vm: o.vm, waits: light, sideEffects: how.sideEffects}
+	if locks {
+		o.lock = a
+	}
+	return a, nil
+}
+
+// turn is called before the script does what it cannot do aside; writes says that this may change something. An error ends
+// the script.
+func (tx *transaction) turn(writes bool) (err error) {
+	if tx.aside == nil {
+		return nil
+	}
+	tx.o.d.aside(func() { err = tx.takeTurn(tx.task.due, writes) })
+	if err == nil && tx.stale {
+		tx.discardSnapshot()
+		tx.again, err = true, luahost.ErrAgain
+	}
+	return err
+}
+
+// discardSnapshot forgets the changes that the call made to a stale snapshot. They never reached the object, so there
+// is nothing to undo.
+func (tx *transaction) discardSnapshot() {
+	tx.touched, tx.files = changes[item]{}, changes[file]{}
+}
+
+// takeTurn waits until the call runs in the mailbox again, and applies its changes to the object unless the snapshot is
+// stale. A writer also waits for the write lock. After an error the call is still detached.
+func (tx *transaction) takeTurn(due time.Time, writes bool) (err error) {
+	o, t, a := tx.o, tx.task, tx.aside
+	o.mu.Lock()
+	holdsLock := o.lock == a
+	o.mu.Unlock()
+	// A call with side effects finishes even if the object has begun to move. Yield waits for it.
+	resume := &task{due: due, data: !tx.reached, passesLock: holdsLock || !writes}
+	if tx.reached {
+		resume.due = due.Add(grace)
+	}
+	if t.release, err = o.hold(resume); err != nil {
+		if tx.reached {
+			return outcomeUnknown(err)
+		}
+		return err
+	}
+	t.writer = t.writer || writes
+	for i := range tx.entries { // which now follow those of others, and people look for entries by their times
+		if e := &tx.entries[i]; e.Time.Before(o.logged) {
+			e.Time = o.logged
+		}
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.left(a)
+	tx.aside, tx.stale = nil, o.version != a.at
+	if tx.stale {
+		tx.lost = o.life() != LifeOf(a.own.info.Incarnation) || a.seen != nil && a.seen.refused()
+		o.closeVM(a.vm)
+		return nil
+	}
+	if o.vm.VM != nil {
+		o.keepVM(o.vm)
+	}
+	o.vm = a.vm
+	o.live.adopt(a.own)
+	return nil
+}
+
+// hold queues t, an empty task, and keeps the mailbox occupied with it until release is called.
+func (o *object) hold(t *task) (release func(), err error) {
+	has, over, refused := make(chan struct{}), make(chan struct{}), make(chan error, 1)
+	t.ctx, t.rank = context.Background(), begun
+	t.work = func(context.Context, *object) (*pending, error) {
+		close(has)
+		<-over
+		return nil, nil
+	}
+	go func() { refused <- o.do(t) }()
+	select {
+	case err := <-refused:
+		return nil, err
+	case <-has:
+		return func() { close(over) }, nil
+	}
+}
+
+// finish is for a call that is aside when its script has ended. It reports whether the call has its turn, since there is
+// something to commit, or since it answers with a file: storage has the newest bytes alone.
+func (tx *transaction) finish() bool {
+	t, a, due := tx.task, tx.aside, tx.task.due
+	t.gate = a.seen
+	if t.err != nil {
+		due = due.Add(grace) // for what it has logged
+	} else if tx.empty() && t.result.File == nil {
+		tx.o.retire(a)
+		return false
+	}
+	err := tx.takeTurn(due, tx.writes())
+	if err == nil {
+		return true
+	}
+	if t.err != nil {
+		err = notLogged(errors.Join(err, t.err))
+	}
+	t.err = err
+	tx.o.retire(a)
+	return false
+}
+
+// repeats reports whether the call, which has its turn again, must run again from its beginning. One whose time is over
+// does not: what it has logged counts, unless it belongs to a state that is lost.
+func (tx *transaction) repeats() bool {
+	if errs.Is(tx.task.err, errs.Timeout) {
+		return false
+	}
+	return tx.again || tx.lost || tx.stale && (tx.changes() || tx.task.result.File != nil)
+}
+
+// changes reports whether the call would change what others read.
+func (tx *transaction) changes() bool {
+	return len(tx.touched.list)+len(tx.files.list) > 0 || tx.o.asked.Load() && len(tx.entries) > 0
+}
+
+// repeat runs a call again, which has its turn. It has the time of a call again, unless its caller has set a deadline.
+func (o *object) repeat(t *task) {
+	t.answers.Again()
+	t.result, t.err = model.Result{}, nil
+	if t.runs++; t.runs == 1 {
+		o.repeated.Add(1)
+		if t.call.Deadline.IsZero() {
+			t.due = time.Now().Add(o.d.Limits.Time)
+		}
+	}
+	if t.leaves != nil {
+		t.leaves()
+	}
+	o.mu.Lock()
+	source := o.source
+	o.mu.Unlock()
+	o.perform(t, source)
+}
+
+// left notes that a call is aside no more; the caller holds o.mu.
+func (o *object) left(a *aside) {
+	if o.lock == a {
+		o.lock = nil
+	}
+	if a.waits {
+		o.waiting--
+	} else {
+		o.running--
+	}
+}
+
+// retire takes back the VM of a call that has ended aside, if its locals know of nothing that the object has not.
+func (o *object) retire(a *aside) {
+	o.mu.Lock()
+	o.left(a)
+	if o.version == a.at {
+		o.keepVM(a.vm)
+	} else {
+		o.closeVM(a.vm)
+	}
+	if !o.busy && o.firstRunnable() >= 0 { // writers that waited for this call's lock
+		o.busy = true
+		defer o.pass()
+	}
+	if o.resting() {
+		o.d.warm.rested(o)
+	}
+	o.mu.Unlock()
+	o.d.warm.trim()
+}
+
+// keepVM keeps a VM for a later call until the object's data changes. The caller holds o.mu.
+func (o *object) keepVM(vm warmVM) {
+	if vm.Spent() || len(o.spares) == maxSpares {
+		o.closeVM(vm)
+		return
+	}
+	o.spares = append(o.spares, vm)
+}
+
+// spare gives a VM of a source version, none if there is none. The caller works for the object.
+func (o *object) spare(version uint64) (vm warmVM) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if i := slices.IndexFunc(o.spares, func(w warmVM) bool { return w.of == version }); i >= 0 {
+		vm = o.spares[i]
+		o.spares = slices.Delete(o.spares, i, i+1)
+	}
+	return vm
+}
+
+// changed notes that the object's data is not what it was. The caller holds o.mu.
+func (o *object) changed() {
+	o.version++
+	for _, w := range o.spares {
+		o.closeVM(w)
+	}
+	o.spares = nil
+}
+
+// copy gives a state that changes apart from l.
+func (l *live) copy() *live {
+	c := *l
+	c.state.all = *l.state.all.Copy()
+	if l.files != nil {
+		files := *l.files
+		files.all = *l.files.all.Copy()
+		c.files = &files
+	}
+	return &c
+}
+
+// adopt takes the keys and files of a copy.
+func (l *live) adopt(c *live) {
+	l.state.all, l.state.bytes = c.state.all, c.state.bytes
+	if c.files != nil {
+		l.files.all, l.files.bytes = c.files.all, c.files.bytes
+	}
+}

@@ -1,0 +1,57 @@
+package kernel_test
+
+import (
+	"bytes"
+	"log/slog"
+	"runtime"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// TestFailuresAreBounded: an object that always fails does not fill the station's log, nor hide others.
+func TestFailuresAreBounded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStation(t, kernel.DefaultLimits(), nil)
+		var log bytes.Buffer
+		s.Log = slog.New(slog.NewTextHandler(&log, nil))
+		s.put(t, "often", counter)
+		s.put(t, "once", counter)
+		for range 100 {
+			if _, err := s.call("often", "POST"); err == nil {
+				t.Fatal("the script did not fail")
+			}
+		}
+		if _, err := s.call("once", "POST"); err == nil {
+			t.Fatal("the script did not fail")
+		}
+		often, once := strings.Count(log.String(), "object=often"), strings.Count(log.String(), "object=once")
+		if often != 10 || once != 1 {
+			t.Errorf("%d and %d failures are told", often, once)
+		}
+	})
+}
+
+// TestFailureWithLongPassword checks that the memory needed to log and record a failure does not grow with the request.
+func TestFailureWithLongPassword(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	s.put(t, "a", `function POST() fail(503, "no", "No.") end`)
+	password := strings.Repeat("\x01", 4<<20)
+	call := model.Call{Object: "a", Method: "POST", Form: []model.Field{{Name: "password", Value: password}}}
+	_, err := s.call("a", "POST") // the first VM of a process builds the libraries
+	wantKind(t, err, errs.Refused)
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	_, err = s.Invoke(t.Context(), call)
+	runtime.ReadMemStats(&after)
+	wantKind(t, err, errs.Refused)
+	allocated := after.TotalAlloc - before.TotalAlloc
+	if allocated > uint64(len(password))/2 {
+		t.Errorf("a failure with a password of %d bytes allocated %d bytes", len(password), allocated)
+	}
+}

@@ -1,0 +1,47 @@
+package kernel_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/framework/observe/changefeed"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+)
+
+func told(f *changefeed.Feed, since uint64) string {
+	var all []string
+	for _, c := range f.Since(since, 100, 1<<20).Changes {
+		text := string(c.Object) + " " + c.Name + string(c.Key.Value)
+		if c.Entry != nil {
+			text += c.Entry.Message
+		}
+		all = append(all, text)
+	}
+	return strings.Join(all, ", ")
+}
+
+// TestCopiesAreTold: who follows changes hears of those that another station has made, as soon as they are stored here.
+func TestCopiesAreTold(t *testing.T) {
+	f := new(changefeed.Feed)
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{
+		Station: "s1", Limits: kernel.DefaultLimits(), Changes: f, Begin: func(context.Context, id.Object) error { return nil },
+	})
+	begin := f.Follow()
+	stamp := hlc.Stamp{Time: 5, Station: "s2"}
+	err := s.Store(t.Context(), "a", lineage.Place{}, storage.Commit{
+		Position: uint64(lineage.At(1, 2)), Stamp: stamp, Runs: "1:1:2", State: []storage.StateChange{{Key: "k", Value: []byte("1"), Stamp: stamp}},
+		Entries: []storage.Entry{{ID: id.Entry{Station: "s2", Boot: 1, Sequence: 1}, Level: storage.Info, Message: "copied"}},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := told(f, begin); got != "a k1, a copied" {
+		t.Errorf("told was %q", got)
+	}
+}

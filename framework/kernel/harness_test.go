@@ -1,0 +1,247 @@
+package kernel_test
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/plugin"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+const counter = `
+function GET()
+  local n = (state.get("count") or 0) + 1
+  state.set("count", n)
+  log.info("up", { n = n })
+  return { count = n }
+end
+function PUT() return { count = state.get("count") or 0 } end
+function POST(request)
+  state.set("count", 1000)
+  log.info("before")
+  if request.how == "fail" then fail(409, "no_way", "not today") end
+  if request.how == "spin" then while true do end end
+  error("broken")
+end
+function DELETE() state.delete("count") end`
+
+// disk is a memory store that can be taken down, with the hooks of the fake.
+type disk struct {
+	*storagetest.Memory
+	*storagetest.Queued
+	down atomic.Bool
+	slow atomic.Int64 // how long Load takes, as a time.Duration
+}
+
+func (d *disk) Load(ctx context.Context, object id.Object) (storage.Object, error) {
+	select {
+	case <-time.After(time.Duration(d.slow.Load())):
+		return d.Queued.Load(ctx, object)
+	case <-ctx.Done():
+		return storage.Object{}, ctx.Err()
+	}
+}
+
+func (d *disk) Up() bool { return !d.down.Load() }
+
+type program struct {
+	*luahost.Program
+	limits luahost.Limits
+}
+
+func (p program) NewVM(pass func()) (kernel.VM, error) {
+	return p.Program.NewVM(p.limits, pass)
+}
+
+// compile gives a program that the limits of a call alone bound in time.
+func compile(t fataler, source string) kernel.Program {
+	t.Helper()
+	p, err := luahost.Compile([]byte(source))
+	if err != nil {
+		t.Fatal(err)
+	}
+	limits := luahost.DefaultLimits()
+	limits.Steps, limits.Time = 1<<60, time.Hour
+	return program{p, limits}
+}
+
+// station is a dispatcher over a memory store; hooks may be nil.
+type station struct {
+	*kernel.Dispatcher
+	disk *disk
+}
+
+func newStation(t *testing.T, limits kernel.Limits, hooks func(*storagetest.Memory)) *station {
+	t.Helper()
+	m := storagetest.NewMemory()
+	if hooks != nil {
+		hooks(m)
+	}
+	return newStationOver(t, m, limits)
+}
+
+// newStationOver opens a station on a disk, which outlives it.
+func newStationOver(t *testing.T, m *storagetest.Memory, limits kernel.Limits) *station {
+	t.Helper()
+	return newStationWith(t, m, kernel.Options{Station: "s1", Limits: limits})
+}
+
+// newStationWith opens a station with options of its own.
+func newStationWith(t *testing.T, m *storagetest.Memory, o kernel.Options) *station {
+	t.Helper()
+	d := &disk{Memory: m, Queued: &storagetest.Queued{Storage: m.Open(t, plugin.Config{Station: o.Station, DataDir: "d" + string(o.Station)})}}
+	boot, err := d.Boot(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	o.Store, o.Clock, o.Log, o.Boot = d, hlc.NewClock(time.Now, boot.High), slog.New(slog.DiscardHandler), boot.Number
+	s := &station{disk: d, Dispatcher: kernel.New(o)}
+	t.Cleanup(func() {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		defer cancel()
+		if err := s.Close(ctx); err != nil {
+			t.Errorf("Close: %v", err)
+		}
+	})
+	return s
+}
+
+// put serves a source under a name, as version 1.
+func (s *station) put(t fataler, name id.Object, source string) {
+	t.Helper()
+	s.Serve(name, kernel.Source{Version: 1, Program: compile(t, source)})
+}
+
+func (s *station) call(name id.Object, method string, query ...model.Field) (model.Result, error) {
+	return s.Invoke(context.Background(), model.Call{Object: name, Method: method, RequestID: "r1", Query: query})
+}
+
+// count reads {"count": n} from an answer.
+func count(t *testing.T, r model.Result) int {
+	t.Helper()
+	var v struct{ Count int }
+	if err := json.Unmarshal(r.Body, &v); err != nil {
+		t.Fatalf("answer %q: %v", r.Body, err)
+	}
+	return v.Count
+}
+
+func (s *station) mustCount(t *testing.T, name id.Object, method string) int {
+	t.Helper()
+	r, err := s.call(name, method)
+	if err != nil {
+		t.Fatalf("%s %s: %v", method, name, err)
+	}
+	return count(t, r)
+}
+
+func wantKind(t *testing.T, err error, k errs.Kind) {
+	t.Helper()
+	if !errs.Is(err, k) {
+		t.Fatalf("error is %v, want kind %v", err, k)
+	}
+}
+
+func (s *station) logs(t *testing.T, name id.Object) []storage.Entry {
+	t.Helper()
+	p, err := s.disk.Logs(t.Context(), storage.LogsQuery{Object: name, Limit: storage.MaxPage, Oldest: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return p.Entries
+}
+
+// gate is a hook that holds batches until it is opened.
+type gate struct {
+	entered chan []storage.Commit // each batch, as it arrives
+	verdict chan error            // what becomes of it
+}
+
+func newGate() *gate {
+	return &gate{entered: make(chan []storage.Commit, 100), verdict: make(chan error, 100)}
+}
+
+func (g *gate) hook(_ context.Context, c []storage.Commit) error {
+	g.entered <- append([]storage.Commit(nil), c...)
+	return <-g.verdict
+}
+
+// hold has a call of an object run until the gate opens: it reads its log, of which an entry is on its way.
+func (s *station) hold(t *testing.T, g *gate, object id.Object) <-chan outcome {
+	t.Helper()
+	s.put(t, object, `
+function POST() log.info("on its way") end
+function GET() return #log.query{} end
+function PUT() state.set("ran", true) end
+function DELETE() return { count = state.get("ran") and 1 or 0 } end`)
+	_ = s.start(object, "POST")
+	await(t, g.entered)
+	until(t, "the call has left the mailbox", func() bool { return !s.Busy(object) })
+	held := s.start(object, "GET")
+	until(t, "the call runs", func() bool {
+		st, err := s.Status(object)
+		return err == nil && st.Running && st.Queued == 0
+	})
+	return held
+}
+
+// await fails the test if nothing comes.
+func await[T any](t *testing.T, c <-chan T) T {
+	t.Helper()
+	select {
+	case v := <-c:
+		return v
+	case <-time.After(testenv.Patience):
+		t.Fatal("nothing came")
+		panic("unreachable")
+	}
+}
+
+// outcome is what a call in the background gave.
+type outcome struct {
+	result model.Result
+	err    error
+}
+
+func (s *station) start(name id.Object, method string, query ...model.Field) <-chan outcome {
+	c := make(chan outcome, 1)
+	go func() {
+		r, err := s.call(name, method, query...)
+		c <- outcome{r, err}
+	}()
+	return c
+}
+
+// until polls a condition.
+func until(t *testing.T, what string, ok func() bool) {
+	t.Helper()
+	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
+		if time.Now().After(end) {
+			t.Fatalf("this did not happen: %s", what)
+		}
+	}
+}
+
+// goroutine gives the number of the one that runs.
+func goroutine() string {
+	stack := make([]byte, 64)
+	return strings.Fields(string(stack[:runtime.Stack(stack, false)]))[1]
+}
+
+func (program) HasSchedules() bool { return true }
+
+func (program) Recorded() bool { return true }

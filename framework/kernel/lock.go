@@ -1,0 +1,98 @@
+package kernel
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// The write lock lets a call detach from the mailbox without the risk of a conflict. A task that runs in the mailbox
+// excludes all others and needs no lock. A detached call that holds the lock (object.lock) excludes only writers: the
+// mailbox leaves them in its queue, in order of arrival, and runs the other tasks.
+
+// LockForWrite implements luahost.Object.
+func (tx *transaction) LockForWrite() error {
+	began := time.Now()
+	if err := tx.beginWrite(); err != nil {
+		return err
+	}
+	tx.task.excludeWait(began)
+	if !tx.o.d.Options.Store.Up() {
+		return storageDown() // fail now, while the client can still safely retry
+	}
+	tx.locked = true
+	return nil
+}
+
+// beginWrite waits until the call runs in the mailbox and no other call holds the write lock. It returns
+// luahost.ErrAgain if the object has changed since the call began. Any error ends the call.
+func (tx *transaction) beginWrite() error {
+	if err := tx.detachIfLocked(); err != nil {
+		return err
+	}
+	return tx.turn(true)
+}
+
+// detachIfLocked detaches a call that is about to write while another call holds the write lock, so that it waits in
+// takeTurn.
+func (tx *transaction) detachIfLocked() error {
+	o := tx.o
+	o.mu.Lock()
+	locked := o.lock != nil
+	o.mu.Unlock()
+	if tx.aside != nil || !locked {
+		return nil
+	}
+	return tx.detach(detachment{waits: true, must: true})
+}
+
+// writes reports whether the finished call has to wait for the write lock. Log entries count as changes once the script
+// reads its log, but a read that logs does not wait for another call's request.
+func (tx *transaction) writes() bool {
+	if !tx.changes() {
+		return false
+	}
+	o := tx.o
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lock == nil || !o.lock.sideEffects || len(tx.touched.list)+len(tx.files.list) > 0
+}
+
+// wantsLock reports whether the call takes the write lock when it detaches: it must not be rerun, or has been already.
+func (tx *transaction) wantsLock() bool {
+	return tx.locked || tx.task.runs > 0 && tx.task.writer
+}
+
+// blocks reports whether the write lock keeps a task in the queue. Jobs always write. Other calls start, and wait only
+// once they turn out to be writers. The caller holds o.mu.
+func (o *object) blocks(t *task) bool {
+	return o.lock != nil && (t.exclusive || t.data && !t.passesLock || t.call != nil && t.call.Job != nil)
+}
+
+// firstRunnable returns the index of the first queued task that is not blocked, or -1. The caller holds o.mu.
+func (o *object) firstRunnable() int {
+	return slices.IndexFunc(o.queue, func(t *task) bool { return !o.blocks(t) })
+}
+
+// awaitUnlocked waits until no call holds the write lock of an object.
+func (d *Dispatcher) awaitUnlocked(ctx context.Context, name id.Object) error {
+	return d.onMailbox(ctx, name, task{
+		rank:      own,
+		looks:     true,
+		exclusive: true,
+		work:      func(context.Context, *object) (*pending, error) { return nil, nil },
+	})
+}
+
+// outcomeUnknown returns the error of a call that had an effect outside its object and then could not finish.
+func outcomeUnknown(cause error) error {
+	if errs.Is(cause, errs.Unknown) {
+		return cause
+	}
+	return errs.Wrap(errs.Unknown, "dispatch", cause,
+		"The call sent a request or changed another object, and then could not finish. Its own changes were not saved. "+
+			"Check what took effect before you retry.")
+}

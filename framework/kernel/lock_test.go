@@ -1,0 +1,300 @@
+package kernel_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+)
+
+// checkout sends a request whose body depends on the state, so a rerun could not reuse the response.
+const checkout = `
+function GET(request)
+  if request.how == "log" then log.query{} error("logged") end
+  log.info("read")
+  return { count = state.get("count", 0) }
+end
+function PUT() state.incr("count", 100) end
+function POST(request)
+  if request.how == "get first" then http.fetch{ url = "https://a.example" } end
+  local n = state.incr("count")
+  http.fetch{ url = "https://a.example", method = request.method, body = "order " .. n }
+  if request.how == "twice" then http.fetch{ url = "https://a.example", body = "receipt " .. n } end
+  return { count = n }
+end
+function PATCH()
+  http.fetch{ url = "https://a.example" }
+  state.incr("count")
+  local result, status = objects.call("shop", "POST")
+  return result, status
+end
+function DELETE() schedule.after(0, "PUT") end`
+
+// withCheckout runs a test on a fake clock, with the objects "shop" and "front".
+func withCheckout(t *testing.T, test func(*testing.T, *station, *partner)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		p := newPartner()
+		s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: kernel.DefaultLimits(), Outgoing: p})
+		s.put(t, "shop", checkout)
+		s.put(t, "front", checkout)
+		test(t, s, p)
+	})
+}
+
+// wantRequests fails unless the partner has received exactly these bodies since the last check.
+func (p *partner) wantRequests(t *testing.T, want ...string) {
+	t.Helper()
+	synctest.Wait()
+	var got []string
+	for len(p.asked) > 0 {
+		got = append(got, <-p.asked)
+	}
+	if !slices.Equal(got, want) {
+		t.Fatalf("the partner received %q, want %q", got, want)
+	}
+}
+
+func succeed(t *testing.T, calls ...<-chan outcome) {
+	t.Helper()
+	for _, c := range calls {
+		if o := <-c; o.err != nil {
+			t.Fatal(o.err)
+		}
+	}
+}
+
+// background runs an operation and waits until it has finished or is blocked.
+func background(operation func() error) <-chan outcome {
+	c := make(chan outcome, 1)
+	go func() { c <- outcome{err: operation()} }()
+	synctest.Wait()
+	return c
+}
+
+func TestRequestWithSideEffectsIsSentOnce(t *testing.T) {
+	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE", "OPTIONS"} {
+		t.Run(method, func(t *testing.T) {
+			withCheckout(t, func(t *testing.T, s *station, p *partner) {
+				var calls []<-chan outcome
+				for range 3 {
+					calls = append(calls, s.start("shop", "POST", model.Field{Name: "method", Value: method}))
+					synctest.Wait()
+				}
+				for n := range 3 {
+					p.wantRequests(t, fmt.Sprint("order ", n+1))
+					if got := s.mustCount(t, "shop", "GET"); got != n {
+						t.Errorf("a read during request %d got %d, want %d", n+1, got, n)
+					}
+					p.answer <- "ok"
+				}
+				succeed(t, calls...)
+				p.wantRequests(t)
+			})
+		})
+	}
+}
+
+// If the object has changed since the call began, the call is rerun before it sends anything.
+func TestRerunHappensBeforeTheRequest(t *testing.T) {
+	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+		call := s.start("shop", "POST", how("get first"))
+		p.wantRequests(t, "")
+		s.must(t, "shop", "PUT")
+		p.answer <- "ok"
+		p.wantRequests(t, "order 101")
+		p.answer <- "ok"
+		succeed(t, call)
+		p.wantRequests(t)
+	})
+}
+
+// Calls, operators and jobs wait for the write lock, and get it in order of arrival.
+func TestWritersWaitForTheLock(t *testing.T) {
+	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+		s.must(t, "shop", "DELETE")
+		due, err := s.DueJobs(t.Context(), "shop")
+		if err != nil || len(due) != 1 {
+			t.Fatal(due, err)
+		}
+		first := s.start("shop", "POST", how("twice"))
+		p.wantRequests(t, "order 1")
+		operator := background(func() error {
+			return s.SetState(t.Context(), model.StateChange{Object: "shop", Key: "count", Value: []byte("10")})
+		})
+		job := background(func() error {
+			_, err := s.Invoke(t.Context(), kernel.JobCall("shop", "r", &due[0], func() {}))
+			return err
+		})
+		last := s.start("shop", "POST")
+		synctest.Wait()
+		p.answer <- "ok"
+		p.wantRequests(t, "receipt 1")
+		if len(operator)+len(job) > 0 {
+			t.Fatal("a writer finished while the call held the lock")
+		}
+		p.answer <- "ok"
+		p.wantRequests(t, "order 111")
+		p.answer <- "ok"
+		succeed(t, first, operator, job, last)
+	})
+}
+
+func TestWritersTimeOutBehindTheLock(t *testing.T) {
+	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+		first := s.start("shop", "POST")
+		p.wantRequests(t, "order 1")
+		second := s.start("shop", "POST")
+		wantKind(t, s.SetState(t.Context(), model.StateChange{Object: "shop", Key: "count", Value: []byte("10")}), errs.Timeout)
+		if o := <-second; o.err == nil || errs.From(o.err).CodeOf() != "timeout" {
+			t.Errorf("the second call returned %v, want a timeout", o.err)
+		}
+		p.answer <- "ok"
+		succeed(t, first)
+		p.wantRequests(t)
+		if n := s.mustCount(t, "shop", "GET"); n != 1 {
+			t.Errorf("count = %d, want 1", n)
+		}
+	})
+}
+
+// A deletion and a move wait until the call has committed.
+func TestDeleteAndMoveWaitForTheLock(t *testing.T) {
+	operations := map[string]func(*station) error{
+		"delete": func(s *station) error { return s.Delete(context.Background(), "shop") },
+		"move": func(s *station) error {
+			_, err := s.Yield(context.Background(), "shop")
+			return err
+		},
+	}
+	for name, operation := range operations {
+		t.Run(name, func(t *testing.T) {
+			withCheckout(t, func(t *testing.T, s *station, p *partner) {
+				call := s.start("shop", "POST")
+				p.wantRequests(t, "order 1")
+				waiting := background(func() error { return operation(s) })
+				if len(waiting) > 0 {
+					t.Fatal("it did not wait")
+				}
+				p.answer <- "ok"
+				succeed(t, call, waiting)
+			})
+		})
+	}
+}
+
+// Log entries count as changes once a script reads its log, but they neither wait for the holder nor abort it.
+func TestLoggingReadsContinue(t *testing.T) {
+	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+		call := s.start("shop", "POST")
+		p.wantRequests(t, "order 1")
+		_, err := s.call("shop", "GET", how("log"))
+		wantKind(t, err, errs.Script)
+		s.must(t, "shop", "GET")
+		p.answer <- "ok"
+		succeed(t, call)
+		p.wantRequests(t)
+	})
+}
+
+// The caller of an object that sends a request is rerun before the nested call or not at all.
+func TestNestedRequestIsSentOnce(t *testing.T) {
+	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+		call := s.start("front", "PATCH")
+		p.wantRequests(t, "")
+		s.must(t, "front", "PUT")
+		p.answer <- "ok"
+		p.wantRequests(t, "order 1")
+		writer := s.start("front", "PUT")
+		synctest.Wait()
+		p.answer <- "ok"
+		succeed(t, call, writer)
+		p.wantRequests(t)
+		if n := s.mustCount(t, "front", "GET"); n != 201 {
+			t.Errorf("count = %d, want 201", n)
+		}
+	})
+}
+
+// After the request, no storage failure reruns the call or tells the client to resend it.
+func TestOutcomeIsUnknownAfterTheRequest(t *testing.T) {
+	refuse := func(kind errs.Kind) func(context.Context, []storage.Commit) error {
+		return func(context.Context, []storage.Commit) error { return errs.New(kind, "", "refused") }
+	}
+	faults := map[string]func(*testing.T, *station){
+		"storage is down": func(_ *testing.T, s *station) { s.disk.down.Store(true) },
+		"storage is busy": func(_ *testing.T, s *station) { s.disk.OnCommit = refuse(errs.Busy) },
+		"storage fails":   func(_ *testing.T, s *station) { s.disk.OnCommit = refuse(errs.Internal) },
+		"the state is reloaded": func(t *testing.T, s *station) {
+			s.disk.OnCommit = refuse(errs.Unavailable)
+			wantKind(t, s.Note(t.Context(), "shop", storage.Info, "a note", nil), errs.Unavailable)
+			s.disk.OnCommit = nil
+		},
+	}
+	for name, fault := range faults {
+		t.Run(name, func(t *testing.T) {
+			withCheckout(t, func(t *testing.T, s *station, p *partner) {
+				call := s.start("shop", "POST")
+				p.wantRequests(t, "order 1")
+				fault(t, s)
+				p.answer <- "ok"
+				wantKind(t, (<-call).err, errs.Unknown)
+				p.wantRequests(t)
+				s.disk.down.Store(false)
+				s.disk.OnCommit = nil
+				if n := s.mustCount(t, "shop", "GET"); n != 0 {
+					t.Errorf("count = %d, want 0", n)
+				}
+			})
+		})
+	}
+}
+
+// A request that the call could not record is not sent.
+func TestNoRequestWhileStorageIsDown(t *testing.T) {
+	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+		s.must(t, "shop", "PUT")
+		s.disk.down.Store(true)
+		_, err := s.call("shop", "POST")
+		wantKind(t, err, errs.Unavailable)
+		p.wantRequests(t)
+	})
+}
+
+// A call that gets the lock just before its deadline still has its time after the request.
+func TestLockWaitLeavesTimeToCommit(t *testing.T) {
+	withCheckout(t, func(t *testing.T, s *station, p *partner) {
+		s.put(t, "shop", `function POST(_, call)
+			http.fetch{ url = "https://a.example", body = "x" }
+			return { count = math.floor(call.deadline - time.now() + 0.5) }
+		end`)
+		first := s.start("shop", "POST")
+		p.wantRequests(t, "x")
+		second := s.start("shop", "POST")
+		time.Sleep(4900 * time.Millisecond)
+		p.answer <- "ok"
+		p.answer <- "ok"
+		succeed(t, first)
+		if o := <-second; o.err != nil || count(t, o.result) != 5 {
+			t.Errorf("seconds left after the request: %s, %v; want 5", o.result.Body, o.err)
+		}
+	})
+}
+
+func TestIdempotentMustBeBoolean(t *testing.T) {
+	withCheckout(t, func(t *testing.T, s *station, _ *partner) {
+		s.put(t, "shop", `function POST() http.fetch{ url = "https://a.example", body = "x", idempotent = "false" } end`)
+		if _, err := s.call("shop", "POST"); err == nil || !strings.Contains(err.Error(), "idempotent must be true or false") {
+			t.Errorf("got %v", err)
+		}
+	})
+}

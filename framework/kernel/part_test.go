@@ -1,0 +1,252 @@
+package kernel_test
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func stateChange(object id.Object, key string) model.StateChange {
+	return model.StateChange{Object: object, Key: key, Value: []byte("1")}
+}
+
+// TestCopiesEqual: copies that get some of the commits, and parts for the others, have in the end
+// what the home has, whoever was the home when.
+func TestCopiesEqual(t *testing.T) {
+	disk := storagetest.NewMemory()
+	all := []*member{newMember(t, disk, "s1"), newMember(t, disk, "s2"), newMember(t, disk, "s3")}
+	run := 0
+	testenv.Checks(t, 10, 100)
+	rapid.Check(t, func(t *rapid.T) {
+		run++
+		object, epoch := id.Object(fmt.Sprintf("o%d", run)), uint64(1)
+		keep := rapid.SampledFrom([]int{1000, 0, -1000}).Draw(t, "deletions kept")
+		for _, m := range all {
+			m.put(t, object, changes)
+			m.Keep(keep, hlc.Time(rapid.IntRange(0, 20).Draw(t, "ms"))<<16)
+		}
+		home := all[0]
+		home.Open(object, epoch)
+		op := rapid.SampledFrom(strings.Fields("+a +b +c +a +b -a -b -c ff fg xf xg logged"))
+		change := func() {
+			home.change(t, object, strings.Join(rapid.SliceOfN(op, 1, 4).Draw(t, "ops"), " "), fmt.Sprint(rapid.IntRange(0, 1000).Draw(t, "value")))
+		}
+		pull := func(m *member) {
+			if m == home {
+				return
+			}
+			most := rapid.SampledFrom([]int{1, 300, 1 << 20}).Draw(t, "most")
+			left := 3
+			m.pull(t, object, home, most, func() {
+				if left--; left > 0 {
+					change()
+				}
+			})
+		}
+		member := rapid.Map(rapid.IntRange(0, len(all)-1), func(i int) *member { return all[i] })
+		t.Repeat(map[string]func(*rapid.T){
+			"change": func(*rapid.T) {
+				before := home.tip(t, object)
+				home.commits() // made between two parts
+				change()
+				for _, c := range home.commits() {
+					if lineage.Position(c.Position).Number() != max(before.Position.Number(), 1)+1 {
+						t.Fatalf("the commit behind %v is at %v", before.Place(), lineage.Position(c.Position))
+					}
+					for _, m := range all {
+						if m != home && !hasBytes(&c) && rapid.Bool().Draw(t, "sent") && m.tip(t, object).Position == before.Position {
+							if err := m.Store(context.Background(), object, before.Place(), c); err != nil {
+								t.Fatalf("Store: %v", err)
+							}
+						}
+					}
+				}
+			},
+			"pull": func(t *rapid.T) { pull(member.Draw(t, "copy")) },
+			"cool": func(t *rapid.T) { member.Draw(t, "member").Cool(object) },
+			"reset": func(t *rapid.T) {
+				if m := member.Draw(t, "copy"); m != home {
+					if err := m.Reset(context.Background(), object); err != nil {
+						t.Fatalf("Reset: %v", err)
+					}
+				}
+			},
+			"move": func(t *rapid.T) {
+				if _, err := home.Yield(context.Background(), object); err != nil {
+					t.Fatalf("Yield: %v", err)
+				}
+				next := member.Draw(t, "home")
+				if next != home {
+					next.pull(t, object, home, 1<<20, func() {})
+				}
+				epoch++
+				home = next
+				home.Open(object, epoch)
+			},
+		})
+		want := home.print(t, object)
+		for _, m := range all {
+			pull(m)
+		}
+		if now := home.print(t, object); now != want { // it changed between two parts
+			want = now
+			for _, m := range all {
+				if m != home {
+					m.pull(t, object, home, 1<<20, func() {})
+				}
+			}
+		}
+		for _, m := range all {
+			if has := m.print(t, object); has != want {
+				t.Fatalf("%s has\n%s\nand the home %s\n%s", m.Station, has, home.Station, want)
+			}
+			if tip, at := m.tip(t, object), home.tip(t, object); tip != at {
+				t.Fatalf("%s is at %+v, and the home at %+v", m.Station, tip, at)
+			}
+		}
+	})
+}
+
+func hasBytes(c *storage.Commit) bool {
+	for i := range c.Files {
+		if !c.Files[i].Deleted {
+			return true
+		}
+	}
+	return false
+}
+
+// TestReset: an empty copy keeps its versions and its life, also over a restart.
+func TestReset(t *testing.T) {
+	disk := storagetest.NewMemory()
+	m := newMember(t, disk, "s1")
+	m.publish(t, 1, keeper, true)
+	m.publish(t, 2, keeper+"\n", true)
+	m.Open("c", 1)
+	m.mustCount(t, "c", "GET")
+	if _, err := m.Yield(t.Context(), "c"); err != nil {
+		t.Fatal(err)
+	}
+	before, _ := m.Info(t.Context(), "c")
+	for range 2 {
+		if err := m.Reset(t.Context(), "c"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	check := func(when string, life uint64) {
+		t.Helper()
+		info, err := m.Info(t.Context(), "c")
+		if err != nil || kernel.PositionOf(info) != 0 || kernel.LifeOf(info.Incarnation) != life {
+			t.Errorf("%s it is %+v, %v", when, info, err)
+		}
+		if life == 1 && (info.Head != 2 || info.Hash != before.Hash || info.Working != before.Working) {
+			t.Errorf("%s its source is %+v, and was %+v", when, info, before)
+		}
+		versions, err := m.disk.Versions(t.Context(), storage.VersionsQuery{Object: "c", Limit: 10})
+		if err != nil || life == 1 && len(versions) != 2 {
+			t.Errorf("%s it has the versions %+v, %v", when, versions, err)
+		}
+		if stored := strings.TrimSpace(m.print(t, "c")); stored != "0/0" {
+			t.Errorf("%s it has\n%s", when, stored)
+		}
+	}
+	check("after a reset", 1)
+	m.Open("c", 2)
+	if n := m.mustCount(t, "c", "GET"); n != 1 {
+		t.Errorf("it counts from %d", n)
+	}
+	if err := m.Delete(t.Context(), "c"); err != nil {
+		t.Fatal(err)
+	}
+	check("after its deletion", 2)
+	m.publish(t, 3, keeper, true)
+	if _, err := m.call("c", "GET"); err == nil {
+		t.Error("the next life runs in the epoch of the one before")
+	}
+}
+
+// TestJoin: a branch becomes one commit, or its entries alone do if the same has changed here.
+func TestJoin(t *testing.T) {
+	for _, c := range []struct {
+		own     string
+		branch  string
+		joined  bool
+		forgets id.Station // the deletions since
+		force   bool
+	}{
+		{own: "+b", branch: "+c", joined: true},
+		{own: "+b fg", branch: "+c ff", joined: true},
+		{own: "+b", branch: "-a", joined: true},
+		{own: "-a", branch: "+a", joined: false},
+		{own: "xf", branch: "ff", joined: false},
+		{own: "+b fg logged", branch: "xf", joined: true},
+		{own: "-a", branch: "+c", joined: true},
+		{own: "-a", branch: "+c", forgets: "s1", joined: false},
+		{own: "-a", branch: "+c", forgets: "s1", force: true, joined: true},
+		{own: "+b", branch: "-a", forgets: "s2", joined: false},
+	} {
+		t.Run(fmt.Sprint(c.own, " ", c.branch, " ", c.forgets, c.force), func(t *testing.T) {
+			disk := storagetest.NewMemory()
+			home, other := newMember(t, disk, "s1"), newMember(t, disk, "s2")
+			for _, m := range []*member{home, other} {
+				m.put(t, "o", changes)
+			}
+			other.Open("o", 1)
+			other.change(t, "o", "+a ff before", "0")
+			home.pull(t, "o", other, 1<<20, func() {})
+			parted := home.tip(t, "o")
+			home.Open("o", 2)
+			home.change(t, "o", c.own, "1")
+			other.change(t, "o", c.branch, "2")
+			for _, m := range []*member{home, other} {
+				if m.Station == c.forgets {
+					m.Keep(-100, 0)
+				}
+				m.change(t, "o", "entry", "")
+			}
+			p, err := other.Part(t.Context(), "o", parted, 1<<20)
+			if err != nil {
+				t.Fatal(err)
+			}
+			b := kernel.Branch{Since: parted.Stamp, Forgotten: p.Forgotten, State: p.State, Entries: p.Entries, Force: c.force, Record: func(joined bool) storage.Entry {
+				return storage.Entry{Time: time.Now(), Level: storage.Info, Message: fmt.Sprint(joined)}
+			}}
+			for _, f := range p.Files {
+				if f.Stamp.Time > parted.Stamp {
+					b.Files = append(b.Files, home.fetch(t, "o", other, []storage.File{f})...)
+				}
+			}
+			joined, err := home.Join(t.Context(), "o", b)
+			if err != nil || joined != c.joined {
+				t.Fatalf("Join gives %t, %v", joined, err)
+			}
+			log := home.logs(t, "o")
+			if n := len(log); log[n-1].Message != fmt.Sprint(joined) || log[n-1].ID.Station != "s1" || log[n-2].Message != "entry" || log[n-2].ID.Station != "s2" {
+				t.Errorf("the log ends with %+v", log[n-2:])
+			}
+			all := home.print(t, "o")
+			for _, change := range p.State {
+				if has := strings.Contains(all, change.Key+"="+string(change.Value)+" "); has != joined {
+					t.Errorf("that it has the change of %q is %t:\n%s", change.Key, has, all)
+				}
+			}
+			home.Cool("o")
+			if home.print(t, "o") != all || home.tip(t, "o").Stamp < max(parted.Stamp, hlc.Time(1)) {
+				t.Error("it is not what is stored")
+			}
+		})
+	}
+}

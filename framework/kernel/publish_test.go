@@ -1,0 +1,117 @@
+package kernel_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// TestPublish: a version is stored once, whoever brings it how often, and the newest serves.
+func TestPublish(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	for i, number := range []uint64{1, 1, 4, 1} { // 2 and 3 came and went elsewhere
+		s.publish(t, number, fmt.Sprintf(`function GET() return { count = %d } end`, number), false)
+		if got, want := s.mustCount(t, "c", "GET"), []int{1, 1, 4, 4}[i]; got != want {
+			t.Errorf("after version %d version %d serves, want %d", number, got, want)
+		}
+	}
+	list, err := s.disk.Versions(t.Context(), storage.VersionsQuery{Object: "c", Limit: 9})
+	if err != nil || len(list) != 2 || list[0].Number != 4 || list[1].Number != 1 {
+		t.Errorf("stored are %v, %v", list, err)
+	}
+}
+
+// TestOwnWorkGoesFirst: whoever mends a busy object does not stand behind its calls. A deletion does: calls that came
+// before it are answered.
+func TestOwnWorkGoesFirst(t *testing.T) {
+	limits := kernel.DefaultLimits()
+	limits.Waiting = 3
+	s := newStation(t, limits, nil)
+	s.publish(t, 1, "function GET() return { count = 1 } end", false)
+	release, held := make(chan struct{}), make(chan error, 3)
+	go func() { held <- s.Hold(context.Background(), "c", func() { <-release }) }()
+	until(t, "the object is busy", func() bool { return s.Busy("c") })
+	queued := 0
+	waits := func() {
+		t.Helper()
+		queued++
+		until(t, "it waits", func() bool { return s.Queued("c") == queued })
+	}
+	calls := []<-chan outcome{s.start("c", "GET")}
+	waits()
+	calls = append(calls, s.start("c", "GET"))
+	waits()
+	go func() { held <- s.Delete(context.Background(), "c") }()
+	waits()
+	_, err := s.call("c", "GET")
+	wantKind(t, err, errs.Busy)
+	go func() {
+		held <- s.Hold(context.Background(), "c", func() {
+			if n := s.Queued("c"); n != 3 {
+				t.Errorf("the station's own work begins while %d wait, want 3", n)
+			}
+		})
+	}()
+	waits()
+	close(release)
+	for range cap(held) {
+		if err := await(t, held); err != nil {
+			t.Error(err)
+		}
+	}
+	for _, c := range calls {
+		if o := await(t, c); o.err != nil || count(t, o.result) != 1 {
+			t.Errorf("a call that waited gave %s, %v", o.result.Body, o.err)
+		}
+	}
+	_, err = s.call("c", "GET")
+	wantKind(t, err, errs.NotFound)
+}
+
+// Publications are answered in any order; the newest version serves.
+func TestOlderVersionDoesNotReplaceANewerOne(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	for _, version := range []uint64{2, 1} {
+		s.Serve("c", kernel.Source{Version: version, Program: compile(t, fmt.Sprintf("function GET() return { count = %d } end", version))})
+	}
+	if got := s.mustCount(t, "c", "GET"); got != 2 {
+		t.Errorf("version %d serves, want 2", got)
+	}
+}
+
+// TestWorking: which version the script file holds is stored with the version
+// that came from it, and by itself.
+func TestWorking(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	holds := func(sequence, head, working uint64) {
+		t.Helper()
+		o, err := s.disk.Load(t.Context(), "c")
+		if err != nil || o.Sequence != sequence || o.Head != head || o.Working != working {
+			t.Errorf("after %d commits the newest version is %d and the file holds %d, %v; want %d, %d and %d",
+				o.Sequence, o.Head, o.Working, err, sequence, head, working)
+		}
+	}
+	s.publish(t, 1, "function GET() end", true)
+	holds(1, 1, 1) // one commit has both
+	s.publish(t, 2, "function GET() return 2 end", false)
+	holds(2, 2, 1)
+	s.publish(t, 2, "function GET() return 2 end", false)
+	holds(2, 2, 1)
+	s.publish(t, 2, "function GET() return 2 end", true)
+	holds(3, 2, 2)
+	s.publish(t, 2, "function GET() return 2 end", true)
+	holds(3, 2, 2)
+	for _, n := range []uint64{0, 3} {
+		wantKind(t, s.SetWorking(t.Context(), "c", n), errs.Invalid)
+	}
+	for range 2 {
+		if err := s.SetWorking(t.Context(), "c", 1); err != nil {
+			t.Fatal(err)
+		}
+		holds(4, 2, 1)
+	}
+}

@@ -1,0 +1,124 @@
+package kernel_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+)
+
+// recorded gives methods, status and caller of an object's last calls.
+func (s *station) recorded(t *testing.T, name id.Object) (list []string) {
+	t.Helper()
+	calls, err := s.RecentCalls(name, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range calls {
+		list = append(list, fmt.Sprintf("%s %d v%d %s%s", c.Method, c.Status, c.Version, c.Code, c.Caller))
+	}
+	return list
+}
+
+// TestLastCalls: those of other objects count, and jobs do not. They end with the object.
+func TestLastCalls(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	s.put(t, "a", worker+`
+function PUT() objects.call("b", "GET") return nil, 503 end`)
+	s.put(t, "b", `function GET() return "hello" end`)
+	s.must(t, "a", "POST")
+	_ = s.runDue(t, "a")
+	if r, err := s.call("a", "PUT"); err != nil || r.Status != 503 {
+		t.Fatal(r.Status, err)
+	}
+	if _, err := s.call("a", "PATCH"); !errs.Is(err, errs.MethodNotAllowed) {
+		t.Fatal(err)
+	}
+	if got := fmt.Sprint(s.recorded(t, "a"), s.recorded(t, "b")); got != "[PATCH 405 v1 method_not_allowed PUT 503 v1  POST 204 v1 ] [GET 200 v1 a]" {
+		t.Errorf("recorded: %s", got)
+	}
+	if err := s.Delete(t.Context(), "a"); err != nil {
+		t.Fatal(err)
+	}
+	s.put(t, "a", worker)
+	if got := s.recorded(t, "a"); len(got) > 0 {
+		t.Errorf("another life of the object begins with the calls %q", got)
+	}
+}
+
+// TestARepeatedCallHasItsAnswers: a trial of a call that failed gets what http.fetch got then.
+func TestARepeatedCallHasItsAnswers(t *testing.T) {
+	p := newPartner()
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+	s.put(t, "c", `
+function POST()
+  local answer = http.fetch{ url = "https://a.example", body = "x" }
+  if answer.body == "7" and not state.get("mended") then error("seven") end
+  return answer.body
+end
+function PUT() state.set("mended", true) end`)
+	p.answer <- "7"
+	if _, err := s.Invoke(t.Context(), model.Call{Object: "c", Method: "POST", RequestID: "night"}); !errs.Is(err, errs.Script) {
+		t.Fatal(err)
+	}
+	s.must(t, "c", "PUT")
+	for range 2 {
+		c, answers, err := s.RecordedCall("c", "night")
+		if err != nil {
+			t.Fatal(err)
+		}
+		if tried := s.Try(t.Context(), kernel.Trial{Call: c, Answers: answers}); tried.Err != nil || string(tried.Result.Body) != "7" || tried.Asks != nil {
+			t.Errorf("the trial gave %+v", tried)
+		}
+		other := []outgoing.Response{{Status: 200, Body: outgoing.Plain("8")}}
+		if tried := s.Try(t.Context(), kernel.Trial{Call: c, Answers: answers, Replies: other}); string(tried.Result.Body) != "8" {
+			t.Errorf("with another answer the trial gave %+v", tried)
+		}
+	}
+}
+
+// TestNextHomeHasItsOwnCalls: what leaves the station is forgotten there.
+func TestNextHomeHasItsOwnCalls(t *testing.T) {
+	m := newMember(t, storagetest.NewMemory(), "s1")
+	m.put(t, "c", `function GET() return "hello" end`)
+	m.Open("c", 1)
+	m.must(t, "c", "GET")
+	if got := m.recorded(t, "c"); len(got) != 1 {
+		t.Fatalf("recorded: %q", got)
+	}
+	if _, err := m.Yield(t.Context(), "c"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := m.call("c", "GET"); err == nil {
+		t.Fatal("the object answers though it has left")
+	}
+	if got := m.recorded(t, "c"); len(got) > 0 {
+		t.Errorf("after the object has left there are %q", got)
+	}
+}
+
+// TestNothingIsRecordedAnyMore: `object.recorded = false` counts for calls, too, that began on an earlier version.
+func TestNothingIsRecordedAnyMore(t *testing.T) {
+	s := newStation(t, patient(), nil)
+	p := s.pause(t, "d", `function POST() return crypto.hash_password("secret") end`)
+	slow := s.start("d", "POST")
+	await(t, p.began)
+	s.Serve("d", kernel.Source{Version: 2, Program: unrecorded{compile(t, `object = { recorded = false }`)}})
+	close(p.end)
+	if o := await(t, slow); o.err != nil {
+		t.Fatal(o.err)
+	}
+	if got := s.recorded(t, "d"); len(got) > 0 {
+		t.Errorf("recorded: %q", got)
+	}
+}
+
+// unrecorded is a script that wants no calls kept.
+type unrecorded struct{ kernel.Program }
+
+func (unrecorded) Recorded() bool { return false }

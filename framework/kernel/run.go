@@ -1,0 +1,328 @@
+package kernel
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// perform runs one task and sets its outcome.
+func (o *object) perform(t *task, source Source) {
+	if why := t.over(); why != nil {
+		t.err = tooLate(why, "The call waited too long for the calls before it.")
+		return
+	}
+	if !t.looks {
+		if t.err = o.activate(t); t.err != nil {
+			return
+		}
+	}
+	if t.call == nil {
+		before := o.latest
+		t.gate, t.err = t.work(t.ctx, o)
+		t.wrote = t.gate != before
+		return
+	}
+	o.performCall(t, source)
+}
+
+// loadTime is how long an object's state may take to load. It is longer than a call may wait: if each call began anew, an object with
+// much state would never answer on a slow disk.
+const loadTime = 30 * time.Second
+
+// activate loads the object's state where it is cold.
+func (o *object) activate(t *task) error {
+	if o.live != nil {
+		return nil
+	}
+	if answered := o.unanswered(); answered != nil {
+		if why := t.wait(answered); why != nil {
+			return tooLate(why, "The call waited too long for the changes before it.")
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), max(time.Until(t.due), loadTime))
+	defer cancel()
+	l, err := o.read(ctx)
+	if err != nil {
+		return err
+	}
+	if o.d.Begin != nil {
+		if l.files, err = o.loadFiles(ctx); err != nil { // whose stamps count, see Tip
+			return err
+		}
+	}
+	if l.info.Due > 0 {
+		o.d.Jobs.Due(o.id, l.info.Due) // a commit may have been stored whose answer was lost
+	}
+	o.mu.Lock()
+	o.live, o.latest, o.planned = l, nil, 0
+	o.mu.Unlock()
+	if why := t.over(); why != nil {
+		return tooLate(why, "Loading the object's data took too long. The data is loaded now: try again.")
+	}
+	return nil
+}
+
+// read gives the state that storage has; that of a trial is a copy.
+func (o *object) read(ctx context.Context) (*live, error) {
+	if o.d.trial != nil {
+		return o.d.trial.copy(o.id)
+	}
+	stored, err := o.d.Options.Store.Load(ctx, o.id)
+	return newLive(stored), err
+}
+
+// unanswered gives a channel that is closed once storage has answered for all commits on
+// their way, nil where there is none. Behind one that failed there may be others, and what
+// they change is not decided before.
+func (o *object) unanswered() <-chan struct{} {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.inflight == 0 {
+		return nil
+	}
+	return o.answered.wait()
+}
+
+func (o *object) dropVM() {
+	if o.vm.VM != nil {
+		o.closeVM(o.vm)
+		o.vm = warmVM{}
+	}
+}
+
+func (o *object) closeVM(vm warmVM) {
+	vm.Close()
+	o.d.vms.Add(-1)
+}
+
+// performCall runs a call and commits what it changed.
+func (o *object) performCall(t *task, source Source) {
+	t.source = source
+	if t.err = o.d.acquireSlot(t); t.err != nil {
+		return
+	}
+	tx := &transaction{o: o, task: t, requestID: t.call.RequestID, source: source.Version}
+	if job := t.call.Job; job == nil || tx.takeJob(job) {
+		t.result, t.err = o.callScript(t, source, tx)
+	}
+	o.d.leave(t)
+	if !tx.slotless {
+		o.d.slots.release()
+	}
+	t.nested, t.external, t.made = tx.reached, tx.external, append(t.made, tx.made...)
+	if job := t.call.Job; job != nil {
+		job.SideEffects = tx.external
+	}
+	if t.err != nil {
+		tx.undo()
+	}
+	if !tx.stale && tx.writes() {
+		if err := tx.detachIfLocked(); err != nil {
+			tx.undo()
+			t.err = err
+		}
+	}
+	if tx.aside != nil && !tx.finish() {
+		return
+	}
+	if tx.repeats() {
+		if !tx.reached {
+			o.repeat(t)
+			return
+		}
+		// The write lock keeps out other writers, so only a storage failure gets here.
+		tx.discardSnapshot()
+		t.err = outcomeUnknown(errors.New("the object's state was reloaded during the call"))
+	}
+	for _, why := range tx.unsent {
+		o.noteUnsent(time.Now(), why)
+	}
+	t.gate = o.latest // a warm script may answer with anything that an earlier call saw
+	if t.err != nil {
+		if o.vm.VM != nil && o.vm.Spent() {
+			o.dropVM()
+		}
+		tx.logFailure(t.err)
+	}
+	if tx.empty() || tx.lost {
+		return
+	}
+	p, err := o.commit(tx, t.call.RequestID, source.Version)
+	if err != nil {
+		tx.undo()
+		o.dropVM()
+		t.err = err
+		return
+	}
+	t.gate, t.wrote = p, true
+	t.saved = len(tx.touched.list)+len(tx.files.list) > 0
+	if !tx.stale {
+		o.vm.at = o.version
+	}
+}
+
+// callScript runs the script's function.
+func (o *object) callScript(t *task, source Source, tx *transaction) (model.Result, error) {
+	if err := o.ensureVM(source); err != nil {
+		return model.Result{}, err
+	}
+	tx.load = o.load.took
+	ctx := context.Background()
+	if o.d.trial != nil {
+		ctx = o.d.trial.ctx
+	}
+	return o.vm.Call(ctx, tx, luahost.Request{
+		Call: *t.call, Station: o.d.Station, Version: source.Version, Deadline: t.due,
+		Yield: tx.yield, Aside: tx.wait, Answers: &t.answers, Redact: &t.call.Redact,
+	})
+}
+
+// ensureVM makes o.vm run the source.
+func (o *object) ensureVM(source Source) error {
+	if source.Program == nil { // withdrawn while the call waited
+		return notInService(o.id)
+	}
+	if o.vm.VM != nil && o.vm.of == source.Version && o.vm.at == o.version {
+		return nil
+	}
+	o.dropVM()
+	if o.vm = o.spare(source.Version); o.vm.VM != nil {
+		return nil
+	}
+	began := time.Now()
+	vm, err := source.Program.NewVM(o.d.pass)
+	if err != nil {
+		return err
+	}
+	if took := time.Since(began); o.load.of != source.Version || took < o.load.took {
+		o.load = load{source.Version, took}
+	}
+	o.vm = warmVM{vm, source.Version, o.version}
+	o.d.vms.Add(1)
+	return nil
+}
+
+// commit makes one commit of a transaction, applies it to the object in memory
+// and hands it to the pipeline. An error means that nothing was handed over.
+func (o *object) commit(tx *transaction, requestID string, source uint64) (*pending, error) {
+	if !o.d.Options.Store.Up() {
+		return nil, storageDown()
+	}
+	stampTime, _ := o.d.Clock.Next()
+	c := o.live.build(o.d.Station, stampTime, o.epoch.Load(), tx)
+	c.Object, c.RequestID, c.Source = o.id, requestID, source
+	if hasData(&c) { // else copies do not get it
+		c.Forget = o.live.forget(c.Stamp.Time, o.d.gone)
+		if err := o.beginRun(&c); err != nil {
+			return nil, err
+		}
+	}
+	return o.submit(&pending{o: o, live: o.live, commit: c, size: sizeOf(&c), done: make(chan struct{})}, &c)
+}
+
+// run is when a home wrote without a break, see line.Run.
+type run struct {
+	runs   string // of the object, with this one
+	boot   uint64 // of the storage from which the object was loaded
+	opened uint64 // see object
+}
+
+// beginRun has a commit name the run that begins with it, if one does.
+func (o *object) beginRun(c *storage.Commit) error {
+	now := run{o.live.info.Runs, o.live.boot, o.opened.Load()}
+	if o.d.Begin == nil || now == o.writing {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), o.d.Limits.MaxTime)
+	defer cancel()
+	tip, err := o.tip(ctx)
+	if err != nil {
+		return err
+	}
+	next := lineage.NewRun(c.Stamp.Time.Wall(), tip.Place().Run, o.d.Chance())
+	c.Runs = lineage.FormatRuns(tip.Copy().Begin(next))
+	o.writing = run{c.Runs, now.boot, now.opened}
+	return nil
+}
+
+func storageDown() error {
+	return errs.New(errs.Unavailable, "storage_down", "The storage is down and is being started again; nothing was changed.")
+}
+
+// submit hands a commit to the pipeline and applies it to the state in memory. From then on p is also the
+// pipeline's, and c a copy of what it commits.
+func (o *object) submit(p *pending, c *storage.Commit) (*pending, error) {
+	if err := o.addCommit(p, c); err != nil {
+		return nil, err
+	}
+	o.d.pipe.send()
+	return p, nil
+}
+
+func (o *object) addCommit(p *pending, c *storage.Commit) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.failed == o.live {
+		return unshared(nil)
+	}
+	p.runs, p.moved = cmp.Or(c.Runs, o.live.info.Runs), c.Due != o.live.info.Due
+	if err := o.d.pipe.add(p); err != nil {
+		return err
+	}
+	o.inflight++
+	life := max(o.live.info.Incarnation, 1) // it is 0 before the first commit
+	o.live.applied(c)
+	switch {
+	case len(c.State)+len(c.Files) > 0 || o.live.info.Incarnation != life:
+		o.changed()
+	case o.asked.Load() && len(c.Entries) > 0:
+		// Log entries do not wait for a call with side effects, so they must not invalidate its snapshot.
+		current := o.lock != nil && o.lock.sideEffects && o.lock.at == o.version
+		o.changed()
+		if current {
+			o.lock.at = o.version
+		}
+	}
+	o.latest = p
+	if n := len(c.Entries); n > 0 {
+		o.logged = c.Entries[n-1].Time
+	}
+	return nil
+}
+
+// acknowledged waits until storage shows a commit, nil for none, and so all that its object had committed before.
+func (p *pending) acknowledged(ctx context.Context) error {
+	if p == nil {
+		return nil
+	}
+	select {
+	case <-p.done:
+		if p.err != nil {
+			return unshared(p.err)
+		}
+		return nil
+	case <-ctx.Done():
+		return errs.Wrap(errs.Unavailable, "dispatch", context.Cause(ctx), "The storage did not acknowledge in time what the call reads; nothing was changed. Try again.")
+	}
+}
+
+// fail is called by the pipeline when storage did not take a commit that was
+// made on l. What a call changes that runs on l is not taken, and the next one reads storage again.
+func (o *object) fail(l *live) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.failed = l
+}
+
+// unshared is the error of a call that runs on a state which storage does not share.
+func unshared(err error) error {
+	return errs.Wrap(errs.Unavailable, "dispatch", err, "An earlier change of the object could not be stored, and this call builds on it; nothing was changed. Try again.")
+}

@@ -1,0 +1,278 @@
+package kernel_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+)
+
+const ordering = `
+function POST(request)
+  state.set("orders", (state.get("orders") or 0) + 1)
+  local old = files.get("note")
+  files.put("note", "new")
+  for _ = 1, 2 do objects.call("stock", "POST") end
+  schedule.after(60, "remind", { n = 7 }, { name = "r" })
+  schedule.cancel("old")
+  http.send{ url = "https://a.example/hook", body = "x" }
+  log.info("ordered")
+  return { count = objects.call("stock", "GET").left, old = old, new = files.get("note") }
+end
+function PUT()
+  state.set("orders", 5)
+  state.set("gone", true)
+  files.put("note", "first")
+  schedule.after(3600, "remind", nil, { name = "old" })
+end
+function remind() end`
+
+const stock = `
+function POST() state.set("left", (state.get("left") or 10) - 1) log.info("taken") end
+function GET() return { left = state.get("left") or 10 } end`
+
+func (s *station) try(t *testing.T, trial kernel.Trial) *model.Tried {
+	t.Helper()
+	trial.Call.Caller = id.Caller{Roles: []string{id.RoleOperator}}
+	return s.Try(t.Context(), trial)
+}
+
+func TestTry(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	s.put(t, "shop", ordering)
+	s.put(t, "stock", stock)
+	s.must(t, "shop", "PUT")
+	before, calls := s.all(t, "shop", "stock"), fmt.Sprint(s.CallsOf())
+
+	tried := s.try(t, kernel.Trial{Call: model.Call{Object: "shop", Method: "POST"}})
+	if tried.Err != nil {
+		t.Fatal(tried.Err)
+	}
+	if got := string(tried.Result.Body); got != `{"count":8,"new":"new","old":"first"}` {
+		t.Errorf("the answer is %s", got)
+	}
+	var got []string
+	for _, k := range tried.State {
+		got = append(got, fmt.Sprintf("%s %s %s→%s", k.Object, k.Key, k.Before, k.After))
+	}
+	for _, f := range tried.Files {
+		got = append(got, fmt.Sprintf("%s %s %d→%d", f.Object, f.Name, f.Before.Size, f.After.Size))
+	}
+	for _, j := range tried.Jobs {
+		got = append(got, fmt.Sprintf("%s %s %s %v", j.Object, j.Does, j.Payload, j.Cancelled))
+	}
+	for _, e := range tried.Log {
+		got = append(got, fmt.Sprintf("%s says %s", e.Object, e.Message))
+	}
+	want := `stock left →8
+shop orders 5→6
+shop note 5→3
+shop remind {"n":7} false
+shop remind  true
+shop POST https://a.example/hook  false
+stock says taken
+stock says taken
+shop says ordered`
+	if got := strings.Join(got, "\n"); got != want {
+		t.Errorf("it would change\n%s\nwant\n%s", got, want)
+	}
+	r, err := tried.Open("shop", tried.Files[0].After, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if note, _ := io.ReadAll(r); string(note) != "ew" {
+		t.Errorf("the file has %q", note)
+	}
+	if after := s.all(t, "shop", "stock"); after != before || fmt.Sprint(s.CallsOf()) != calls {
+		t.Errorf("the try has changed\n%s\nto\n%s", before, after)
+	}
+}
+
+// all gives what storage has of objects.
+func (s *station) all(t *testing.T, objects ...id.Object) string {
+	t.Helper()
+	var b strings.Builder
+	for _, o := range objects {
+		stored, err := s.disk.Load(t.Context(), o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files, err := kernel.AllFiles(t.Context(), s.disk, o)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, err := json.Marshal([]any{stored, files, s.logs(t, o)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b.Write(text)
+	}
+	return b.String()
+}
+
+// TestTryADraft: a draft runs with the data of the object, and also if there is none yet.
+func TestTryADraft(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	s.put(t, "c", counter)
+	s.must(t, "c", "GET")
+	draft := compile(t, `function GET() return { count = (state.get("count") or 0) + 100, there = objects.exists("new") } end`)
+	for object, want := range map[id.Object]string{"c": `{"count":101,"there":false}`, "new": `{"count":100,"there":true}`} {
+		tried := s.try(t, kernel.Trial{Call: model.Call{Object: object, Method: "GET"}, Draft: draft})
+		if tried.Err != nil || string(tried.Result.Body) != want {
+			t.Errorf("%s: %s, %v; want %s", object, tried.Result.Body, tried.Err, want)
+		}
+	}
+	if n := s.mustCount(t, "c", "GET"); n != 2 {
+		t.Errorf("the object counts %d", n)
+	}
+	_, err := s.call("new", "GET")
+	wantKind(t, err, errs.NotFound)
+}
+
+// TestTrySendsNothing: a try ends where a script waits for another server, unless it is told what that answers.
+func TestTrySendsNothing(t *testing.T) {
+	p := newPartner()
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+	s.put(t, "c", fetching)
+	call := model.Call{Object: "c", Method: "POST"}
+	tried := s.try(t, kernel.Trial{Call: call})
+	if tried.Asks == nil || tried.Asks.URL != "https://a.example" || len(tried.State) > 0 {
+		t.Errorf("without an answer: %+v", tried)
+	}
+	tried = s.try(t, kernel.Trial{Call: call, Replies: []outgoing.Response{{Status: 200, Body: outgoing.Plain("5")}}})
+	if tried.Err != nil || len(tried.State) != 1 || string(tried.State[0].After) != "5" {
+		t.Errorf("with an answer: %+v", tried)
+	}
+	if len(p.asked) > 0 {
+		t.Error("a request has left")
+	}
+}
+
+// TestTryDelaysNobody: a try neither waits for calls that hang, nor do others wait for one.
+func TestTryDelaysNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPartner()
+		s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+		s.put(t, "c", fetching)
+		slow := s.start("c", "POST")
+		<-p.asked
+		began := time.Now()
+		tried := s.try(t, kernel.Trial{Call: model.Call{Object: "c", Method: "GET"}})
+		if tried.Err != nil || time.Since(began) > 0 {
+			t.Errorf("beside a call that waits: %v after %v", tried.Err, time.Since(began))
+		}
+		p.answer <- "1"
+		<-slow
+	})
+}
+
+// TestTryEndsWithItsClient: who tries while he types goes on, and what he tried before takes nobody's place.
+func TestTryEndsWithItsClient(t *testing.T) {
+	limits := kernel.DefaultLimits()
+	limits.Time, limits.MaxTime = time.Hour, time.Hour
+	s := newStation(t, limits, nil)
+	s.put(t, "a", `function GET() return objects.call("b", "GET") end`)
+	s.put(t, "b", `function GET() while true do end end`)
+	for _, object := range []id.Object{"b", "a"} {
+		ctx, leave := context.WithCancel(t.Context())
+		ended := make(chan *model.Tried, 1)
+		go func() { ended <- s.Try(ctx, kernel.Trial{Call: model.Call{Object: object, Method: "GET"}}) }()
+		until(t, "it computes", func() bool { return s.Slots() == 1 })
+		leave()
+		await(t, ended)
+	}
+}
+
+// TestTryIsBounded: what a try writes is in memory, so it ends at some point.
+func TestTryIsBounded(t *testing.T) {
+	s := newStation(t, patient(), nil)
+	s.put(t, "a", `function GET() for _ = 1, 100 do objects.call("b", "POST") end return "all" end`)
+	s.put(t, "b", `function POST() state.set("x" .. math.random(2^50), ("x"):rep(200000)) files.put("f", ("x"):rep(1000000)) end`)
+	tried := s.try(t, kernel.Trial{Call: model.Call{Object: "a", Method: "GET"}})
+	if errs.From(tried.Err).CodeOf() != "trial_limit" {
+		t.Errorf("it ends with %v", tried.Err)
+	}
+	s.put(t, "c", `function GET() for i = 1, 2000 do state.set("key" .. i, i) end end`)
+	tried = s.try(t, kernel.Trial{Call: model.Call{Object: "c", Method: "GET"}})
+	if tried.Err != nil || len(tried.State) != model.MaxTried || tried.Omitted != 2000-model.MaxTried {
+		t.Errorf("of 2000 keys %d are listed and %d left out; %v", len(tried.State), tried.Omitted, tried.Err)
+	}
+}
+
+// TestTryAJob: a job runs as if it were due, also one that has failed for good, and waits as before.
+func TestTryAJob(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	s.put(t, "shop", `
+object = { schedules = { { cron = "0 3 1 1 *", run = "count" } } }
+function PUT() schedule.after(3600, "remind", { n = 7 }, { name = "r" }) end
+function remind(payload) state.set("sent", payload.n) end
+function count() error("what?") end`)
+	s.must(t, "shop", "PUT")
+	if _, err := s.DueJobs(t.Context(), "shop"); err != nil { // which plans the schedule
+		t.Fatal(err)
+	}
+	before := s.all(t, "shop")
+	tried := s.try(t, kernel.Trial{Call: model.Call{Object: "shop"}, Job: "r"})
+	if tried.Err != nil || len(tried.State) != 1 || string(tried.State[0].After) != "7" || len(tried.Jobs) > 0 {
+		t.Errorf("the job: %+v", tried)
+	}
+	tried = s.try(t, kernel.Trial{Call: model.Call{Object: "shop"}, Job: "0 3 1 1 * count"})
+	wantKind(t, tried.Err, errs.Script)
+	tried = s.try(t, kernel.Trial{Call: model.Call{Object: "shop"}, Job: "nobody"})
+	wantKind(t, tried.Err, errs.NotFound)
+	if after := s.all(t, "shop"); after != before {
+		t.Errorf("the tries have changed\n%s\nto\n%s", before, after)
+	}
+}
+
+// TestTryBesideCalls: calls and tries of the same objects at once, which replace the same file. Each try sees what calls have made, and
+// no call what a try has.
+func TestTryBesideCalls(t *testing.T) {
+	s := newStation(t, kernel.DefaultLimits(), nil)
+	s.put(t, "notes", `
+function POST()
+  local n = state.incr("n")
+  local old = files.exists("all") and files.get("all") or ""
+  assert(#old == n - 1, "the file is of another call")
+  files.put("all", old .. "x")
+  log.info("noted")
+  return objects.call("stock", "POST") or n
+end`)
+	s.put(t, "stock", `function POST() state.incr("n") end`)
+	const rounds = 50
+	var all sync.WaitGroup
+	for range 2 {
+		all.Go(func() {
+			for range rounds {
+				if _, err := s.call("notes", "POST"); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+		all.Go(func() {
+			for range rounds {
+				tried := s.try(t, kernel.Trial{Call: model.Call{Object: "notes", Method: "POST"}})
+				if tried.Err != nil && errs.From(tried.Err).CodeOf() != "file_replaced" || tried.Err == nil && len(tried.State) != 2 {
+					t.Errorf("a try ends with %v and changes %v", tried.Err, tried.State)
+				}
+			}
+		})
+	}
+	all.Wait()
+	r, err := s.call("notes", "POST")
+	if n := string(r.Body); err != nil || n != fmt.Sprint(2*rounds+1) {
+		t.Errorf("after %d calls the next one counts %s (%v)", 2*rounds, n, err)
+	}
+}

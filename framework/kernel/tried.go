@@ -1,0 +1,119 @@
+package kernel
+
+import (
+	"bytes"
+	"encoding/json"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// report says what the calls have changed.
+func (t *trial) report(tried *model.Tried) {
+	if t.failed != nil { // what was changed before is lost
+		tried.Err = t.failed
+		return
+	}
+	if t.asks != nil {
+		tried.Asks = sending(t.asks)
+	}
+	r := report{Tried: tried, seen: map[change]bool{{object: tried.Call.Object, name: t.ran}: true}}
+	for i := range t.commits {
+		c := &t.commits[i]
+		was, is := t.before[c.Object], t.runs.objects[c.Object].live
+		for _, e := range c.Entries {
+			if r.room(len(e.Message) + len(e.Fields)) {
+				tried.Log = append(tried.Log, model.TriedEntry{Object: c.Object, Entry: e})
+			}
+		}
+		for _, s := range c.State {
+			r.key(c.Object, s.Key, was, is)
+		}
+		for _, f := range c.Files {
+			if r.isNew(change{c.Object, f.Name, true}) && r.room(0) {
+				r.Files = append(r.Files, model.TriedFile{Object: c.Object, Name: f.Name, Before: was.fileNamed(f.Name), After: is.fileNamed(f.Name)})
+			}
+		}
+	}
+}
+
+// report gathers changes, each once.
+type report struct {
+	*model.Tried
+	seen  map[change]bool
+	n     int
+	bytes int
+}
+
+type change struct {
+	object id.Object
+	name   string
+	file   bool
+}
+
+// room reports whether a change of so many bytes is to be listed.
+func (r *report) room(size int) bool {
+	if r.n++; r.n > model.MaxTried || r.bytes+size > model.MaxTriedBytes {
+		r.Omitted++
+		return false
+	}
+	r.bytes += size
+	return true
+}
+
+func (r *report) isNew(c change) bool {
+	if r.seen[c] {
+		return false
+	}
+	r.seen[c] = true
+	return true
+}
+
+func (r *report) key(object id.Object, key string, was, is *live) {
+	before, had := was.get(key)
+	after, has := is.get(key)
+	if had == has && bytes.Equal(before, after) || !r.isNew(change{object: object, name: key}) {
+		return
+	}
+	value, cancelled := after, !has
+	if cancelled {
+		value = before
+	}
+	if j, isJob := jobs.Parse(key, value); isJob {
+		if r.room(len(value)) {
+			r.Jobs = append(r.Jobs, triedJob(object, &j, cancelled))
+		}
+	} else if key >= jobs.End && r.room(len(before)+len(after)) {
+		r.State = append(r.State, model.TriedKey{Object: object, Key: key, Before: before, After: after})
+	}
+}
+
+func triedJob(object id.Object, j *jobs.Job, cancelled bool) model.TriedJob {
+	t := model.TriedJob{Object: object, Cancelled: cancelled, Name: j.Name, Does: j.Does(), Due: j.Due, Payload: j.Payload}
+	if j.Send != nil {
+		t.Sends = sending(j.Send)
+	}
+	if j.Mail != nil {
+		t.Mail, _ = json.Marshal(j.Mail) // it consists of texts
+	}
+	return t
+}
+
+func (l *live) fileNamed(name string) *storage.File {
+	f, has := l.files.all.Get(name)
+	if !has {
+		return nil
+	}
+	return &f.File
+}
+
+func sending(r *outgoing.Request) *model.Sending {
+	s := &model.Sending{Method: r.Method, URL: r.URL.String(), Body: r.Body.String()}
+	for _, f := range r.Header {
+		s.Header = append(s.Header, model.Field{Name: f.Name, Value: f.Value.String()})
+	}
+	return s
+}

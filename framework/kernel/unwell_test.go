@@ -1,0 +1,122 @@
+package kernel_test
+
+import (
+	"context"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/stats"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+)
+
+// TestErrorsOfANight: what failed at night is known in the morning, until there is a new version or a day is over.
+func TestErrorsOfANight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStation(t, kernel.DefaultLimits(), nil)
+		const fails = `function GET() error("no price") end`
+		s.put(t, "shop", fails)
+		call := func() {
+			t.Helper()
+			if _, err := s.call("shop", "GET"); err == nil {
+				t.Fatal("the script did not fail")
+			}
+		}
+		evening := time.Now()
+		call()
+		time.Sleep(4 * time.Hour)
+		night := time.Now()
+		call()
+		call()
+		time.Sleep(6 * time.Hour)
+		if e := s.errors(); e.Count != 3 || !e.First.Equal(evening) || !e.Last.Equal(night) || !e.Failing.Equal(night) {
+			t.Errorf("in the morning: %+v", e)
+		}
+		s.Serve("shop", kernel.Source{Version: 2, Program: compile(t, fails)})
+		if e := s.errors(); e.Count != 0 {
+			t.Errorf("the new version has %+v", e)
+		}
+		call()
+		if e := s.errors(); e.Count != 1 {
+			t.Errorf("then %+v", e)
+		}
+		time.Sleep(24 * time.Hour)
+		if e := s.errors(); e.Count != 0 {
+			t.Errorf("a day later: %+v", e)
+		}
+	})
+}
+
+// errors gives those of the only object that is not well; none if all are.
+func (s *station) errors() kernel.Errors {
+	for _, u := range s.Unwell(time.Now()) {
+		return u.Errors
+	}
+	return kernel.Errors{}
+}
+
+// TestAJobThatWaitsHasNotFailed: one that the station could not run comes again, and nobody need look at it.
+func TestAJobThatWaitsHasNotFailed(t *testing.T) {
+	var full atomic.Bool
+	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) {
+		m.OnCommit = func(context.Context, []storage.Commit) error {
+			if full.Load() {
+				return errs.New(errs.Unavailable, "disk_full", "")
+			}
+			return nil
+		}
+	})
+	s.put(t, "a", worker)
+	s.must(t, "a", "POST")
+	due, err := s.DueJobs(t.Context(), "a")
+	if err != nil {
+		t.Fatal(err)
+	}
+	full.Store(true)
+	if _, err := s.Invoke(t.Context(), kernel.JobCall("a", "r", &due[0], func() {})); !errs.Is(err, errs.Unavailable) {
+		t.Fatal(err)
+	}
+	if e := s.errors(); e.Count != 0 {
+		t.Errorf("the job waits, and counts as %+v", e)
+	}
+}
+
+// TestErrorsOfAnObjectThatMoves: a move is no error of the object, and mends none.
+func TestErrorsOfAnObjectThatMoves(t *testing.T) {
+	f := stats.New()
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Figures: f})
+	s.put(t, "well", `function GET() return "hello" end`)
+	s.put(t, "broken", `function GET() error("no price") end`)
+	call := func() (codes string) {
+		for _, name := range []id.Object{"well", "broken"} {
+			if _, err := s.call(name, "GET"); err != nil {
+				codes += errs.From(err).CodeOf() + " "
+			}
+		}
+		return codes
+	}
+	if got := call(); got != "script_failed " {
+		t.Fatal(got)
+	}
+	for _, name := range []id.Object{"well", "broken"} {
+		if _, err := s.Yield(t.Context(), name); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := call(); got != "object_moves object_moves " {
+		t.Fatal(got)
+	}
+	if all := s.Unwell(time.Now()); len(all) != 1 || all[0].Object != "broken" || all[0].Errors.Count != 1 {
+		t.Errorf("not well are %+v", all)
+	}
+	now := time.Now()
+	if all := f.Sums(stats.NewWindow(now.Add(-time.Hour), now), nil).Total.CallCount; all != (model.CallCount{Calls: 2, Errors: 1}) {
+		t.Errorf("there are %+v", all)
+	}
+}

@@ -1,0 +1,167 @@
+package engine_test
+
+import (
+	"math"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/model"
+)
+
+// load gives a VM that no limit ends, and that is measured when the test says so.
+func load(t *testing.T, source string) *luahost.VM {
+	t.Helper()
+	p, err := luahost.Compile([]byte(source))
+	if err != nil {
+		t.Fatal(err)
+	}
+	limits := luahost.DefaultLimits()
+	limits.Memory, limits.Steps, limits.Time = math.MaxInt64/4, 1<<60, time.Hour
+	vm, err := p.NewVM(limits, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(vm.Close)
+	return vm
+}
+
+// nobody is an Object that no script asks for anything.
+type nobody struct{ luahost.Object }
+
+func call(t *testing.T, vm *luahost.VM) {
+	t.Helper()
+	if _, err := vm.Call(t.Context(), nobody{}, luahost.Request{Call: model.Call{Method: "GET"}}); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// inUse gives the bytes of everything alive in this process.
+func inUse() int64 {
+	runtime.GC()
+	var s runtime.MemStats
+	runtime.ReadMemStats(&s)
+	return int64(s.HeapAlloc)
+}
+
+// TestAccount compares three figures of what a call made and kept: what was
+// charged is never less than what the walk finds, and the walk finds what the
+// process took for it, from seven tenths to the double.
+func TestAccount(t *testing.T) {
+	for name, body := range map[string]string{
+		"tables":         "for i = 1, 20000 do kept[i] = {} end",
+		"records":        "for i = 1, 5000 do kept[i] = { name = 'x', at = i + 0.5, on = true } end",
+		"grown records":  "for i = 1, 5000 do local r = {} r.name = 'x' r.at = i + 0.5 kept[i] = r end",
+		"lists":          "for i = 1, 5000 do kept[i] = { i + 0.5, i + 1.5, i + 2.5, i + 3.5 } end",
+		"appended":       "for i = 1, 2000 do local t = {} for j = 1, 40 do t[j] = true end kept[i] = t end",
+		"inserted":       "for i = 1, 200000 do table.insert(kept, true) end",
+		"closures":       "for i = 1, 20000 do kept[i] = function() return i, kept end end",
+		"numbers":        "for i = 1, 100000 do kept[i] = i + 0.5 end",
+		"short texts":    "for i = 1, 50000 do kept[i] = 'n' .. i end",
+		"long texts":     "for i = 1, 20000 do kept[i] = ('x'):rep(100) .. i end",
+		"keys":           "for i = 1, 50000 do kept['n' .. i] = true end",
+		"number keys":    "for i = 1, 50000 do kept[-i] = true end",
+		"table keys":     "for i = 1, 20000 do kept[{}] = true end",
+		"deleted keys":   "for i = 1, 50000 do kept['n' .. i] = true kept['n' .. i] = nil end",
+		"deleted later":  "for i = 1, 50000 do kept['n' .. i] = true end for i = 1, 50000 do kept['n' .. i] = nil end",
+		"deleted tables": "for i = 1, 20000 do local k = {} kept[k] = true kept[k] = nil end",
+		"rawset":         "for i = 1, 50000 do rawset(kept, 'n' .. i, true) end",
+		"coroutines":     "for i = 1, 90 do kept[i] = coroutine.create(function() end) end",
+		"decoded":        "kept[1] = json.decode('[' .. ('{\"a\":1.5,\"b\":[1,2,3]},'):rep(3000) .. '1]')",
+	} {
+		vm := load(t, "local kept = {} function GET() "+body+" end function HEAD() return kept end")
+		found, before := vm.Measure(), inUse()
+		vm.Forget()
+		call(t, vm)
+		charged, _ := vm.Charged()
+		took := inUse() - before
+		found = vm.Measure() - found
+		runtime.KeepAlive(vm)
+		if charged < found*9/10 {
+			t.Errorf("%s: %d bytes were charged, the walk finds %d", name, charged, found)
+		}
+		if found < took*7/10 || found > took*2 {
+			t.Errorf("%s: the walk finds %d bytes, the process took %d", name, found, took)
+		}
+		t.Logf("%s: charged %d, found %d, took %d", name, charged, found, took)
+	}
+}
+
+// TestCharges: each kind of thing is charged where it is made, beside what
+// every instruction is charged.
+func TestCharges(t *testing.T) {
+	const n = 10_000
+	for body, each := range map[string]int64{
+		"local r = {}":                      engine.TableBytes,
+		"local r = { nil, nil, nil }":       engine.TableBytes + 3*16,
+		"local f = function() return i end": engine.FunctionBytes + 8 + engine.UpvalueBytes,
+		"kept[-i] = true":                   engine.KeyBytes,
+		"rawset(kept, -i, true)":            engine.KeyBytes,
+		"kept[i] = true":                    16,
+		"table.insert(kept, true)":          16,
+		"table.insert(kept, 1, true)":       16,
+		"local s = i .. 'n'":                2 * engine.BoxBytes,
+		"local s = ('x'):rep(100)":          100,
+		"local s = text:sub(2)":             99,
+		"local s = text:upper()":            100,
+		"local s = ('%s'):format(text)":     100,
+		"local s = ('%q'):format(text)":     102,
+		"local s = ('%1s'):format(text)":    100,
+		"local s = json.encode(text)":       100,
+		"local s = json.decode(quoted)":     200,
+		"pcall(error, text)":                100,
+	} {
+		vm := load(t, "local kept, text = {}, ('x'):rep(100) local quoted = '\"' .. text .. '\"' function GET() for i = 1, 10000 do "+body+" end end")
+		vm.Forget()
+		call(t, vm)
+		if all, instructions := vm.Charged(); all-instructions < n*each {
+			t.Errorf("%s: %d bytes each, want %d", body, (all-instructions)/n, each)
+		}
+	}
+}
+
+// TestReachable: a mebibyte counts wherever a script keeps it, and once only.
+func TestReachable(t *testing.T) {
+	for name, source := range map[string]string{
+		"global":                "kept = S()",
+		"item":                  "kept = { S() }",
+		"named field":           "kept = { x = S() }",
+		"field":                 "kept = { [true] = S() }",
+		"key":                   "kept = { [S()] = 1 }",
+		"key of old":            "kept = { [S()] = 1 } for k in pairs(kept) do kept[k] = nil end",
+		"metatable":             "kept = setmetatable({}, { S() })",
+		"upvalue":               "local s = S() function kept() return s end",
+		"upvalue of an upvalue": "local s = S() local function f() return s end function kept() return f end",
+		"wrapped coroutine":     "kept = coroutine.wrap(function() local s = S() coroutine.yield() return s end) kept()",
+		"coroutine not begun":   "local s = S() kept = coroutine.create(function() return s end)",
+		"stack of a coroutine":  "local f coroutine.wrap(function() local s, x = S(), 1 f = function() return x end coroutine.yield() return s end)() function kept() return f end",
+		"twice":                 "local s = S() kept = { s, s, { s }, [s] = s }",
+		"table twice":           "local s = { S() } kept = { s, s, { s }, [s] = s }",
+	} {
+		vm := load(t, "local function S() return ('x'):rep(2 ^ 20) end "+source)
+		if n := vm.Measure(); n < 1<<20 || n > 1<<20+150<<10 {
+			t.Errorf("%s: %d bytes", name, n)
+		}
+	}
+	vm := load(t, "kept = {}")
+	before := vm.Measure()
+	vm.Globals.RawGetString("kept").(*lua.LTable).RawSetInt(1, &lua.LUserData{Value: lua.LString(strings.Repeat("x", 1<<20)), Metatable: lua.LNil})
+	vm.Kept = append(vm.Kept, lua.LString(strings.Repeat("x", 1<<20)))
+	if n := vm.Measure() - before; n < 2<<20 || n > 2<<20+4<<10 {
+		t.Errorf("a userdata and a value of the owner, of 1 MiB each, count %d", n)
+	}
+}
+
+// TestSharedIsFree: what all VMs share is in no VM's account.
+func TestSharedIsFree(t *testing.T) {
+	empty := load(t, "").Measure()
+	all := load(t, `kept = { string, table, math, state, log, json, time, print, json.null, pcall, string.rep }`).Measure()
+	if all-empty > 1<<10 {
+		t.Errorf("references to the libraries count %d bytes", all-empty)
+	}
+}

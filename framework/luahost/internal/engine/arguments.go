@@ -1,0 +1,193 @@
+package engine
+
+import (
+	"strings"
+	"unsafe"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+)
+
+// The library's own functions read arguments by Go's rules, and L.CheckInt takes no text at all.
+
+// String gives argument n, a string or a number, as a text.
+func String(L *lua.LState, n int) string {
+	v := L.Get(n)
+	if !lua.LVCanConvToString(v) {
+		L.TypeError(n, lua.LTString)
+	}
+	return luavalue.Text(v)
+}
+
+// OptString is String with a default for nil.
+func OptString(L *lua.LState, n int, absent string) string {
+	if L.Get(n) == lua.LNil {
+		return absent
+	}
+	return String(L, n)
+}
+
+// Number reads a value as arithmetic does, and charges for a text.
+func Number(L *lua.LState, v lua.LValue) (float64, bool) {
+	if s, ok := v.(lua.LString); ok {
+		Charge(L, len(s)/16)
+	}
+	return luavalue.Number(v)
+}
+
+// Float gives argument n, a number or the text of one.
+func Float(L *lua.LState, n int) float64 {
+	f, ok := Number(L, L.Get(n))
+	if !ok {
+		L.TypeError(n, lua.LTNumber)
+	}
+	return f
+}
+
+// OptFloat is Float with a default for nil.
+func OptFloat(L *lua.LState, n int, absent float64) float64 {
+	if L.Get(n) == lua.LNil {
+		return absent
+	}
+	return Float(L, n)
+}
+
+// RejectNil raises an error if argument n is an explicit nil, which is usually the result of a function that failed.
+// The error includes the most recent Note. An omitted argument is accepted.
+func RejectNil(L *lua.LState, n int, expected string) {
+	if n > L.GetTop() || L.Get(n) != lua.LNil {
+		return
+	}
+	message := expected + " expected, got nil"
+	note := Of(L).note
+	if note != "" {
+		message += ". Before that, " + note
+	}
+	L.ArgError(n, message)
+}
+
+// Int is Float without the fraction.
+func Int(L *lua.LState, n int) int { return int(Float(L, n)) }
+
+// OptInt is Int with a default for nil.
+func OptInt(L *lua.LState, n, absent int) int { return int(OptFloat(L, n, float64(absent))) }
+
+// Return gives the results of a function.
+func Return(L *lua.LState, results ...lua.LValue) int {
+	for _, v := range results {
+		L.Push(v)
+	}
+	return len(results)
+}
+
+// Nothing gives nil and why, as functions do that found nothing. An error about a nil names the reason, see
+// explain, unless the code takes it itself.
+func Nothing(L *lua.LState, function, why string) int {
+	if inside(L).CurrentFrame.NRet < 2 {
+		Note(L, function+" gave nil: "+why)
+	}
+	return Return(L, lua.LNil, lua.LString(why))
+}
+
+// Note keeps what may be why the code finds a nil later in the call.
+func Note(L *lua.LState, text string) { Of(L).note = textutil.Clip(text, 512) }
+
+// Record makes a table with these fields, and charges for it.
+func Record(L *lua.LState, fields map[string]lua.LValue) *lua.LTable {
+	t, n := L.CreateTable(0, len(fields)), TableBytes
+	for name, v := range fields {
+		t.RawSetString(name, v)
+		n += KeyBytes
+		if s, ok := v.(lua.LString); ok {
+			n += len(s)
+		}
+	}
+	Take(L, n)
+	return t
+}
+
+// Array gives the items of a table's array, which may end in nils. It is not to be changed.
+func Array(t *lua.LTable) []lua.LValue { return insideTable(t).Array }
+
+// Len gives the length of a list, and charges for the nils behind it, which the library walks over.
+func Len(L *lua.LState, t *lua.LTable) int {
+	n := t.Len()
+	Charge(L, (len(insideTable(t).Array)-n)/16)
+	return n
+}
+
+// Next gives the key behind one, and its value; LNil at the end. It charges for gaps, and for keys whose values
+// are gone, which the library keeps.
+func Next(L *lua.LState, t *lua.LTable, key lua.LValue) (next, value lua.LValue) {
+	in := insideTable(t)
+	size, from, ok := len(in.Array), 0, key == lua.LNil
+	if n, isNumber := key.(lua.LNumber); isNumber && n >= 1 && n <= lua.LNumber(size) && n == lua.LNumber(int(n)) {
+		from, ok = int(n), true
+	} else if !ok {
+		from, ok = in.K2i[key]
+		from += size + 1
+	}
+	if !ok {
+		L.RaiseError("invalid key to 'next'")
+	}
+	for ; from < size; from++ {
+		if v := in.Array[from]; v != lua.LNil {
+			return lua.LNumber(from + 1), v
+		}
+		Charge(L, 1)
+	}
+	for _, k := range in.Keys[from-size:] {
+		if v := t.RawGetH(k); v != lua.LNil {
+			return k, v
+		}
+		Charge(L, 1)
+	}
+	return lua.LNil, lua.LNil
+}
+
+// Output is a text that a function makes piece by piece. Its memory is reserved before it grows.
+type Output struct {
+	L   *lua.LState
+	buf []byte
+}
+
+// Write adds a text. It doubles the room as far as the limit allows.
+func (o *Output) Write(s string) {
+	if need := len(o.buf) + len(s); need > cap(o.buf) {
+		room := max(need, min(max(2*cap(o.buf), 64), Of(o.L).limits.Memory))
+		Reserve(o.L, room)
+		o.buf = append(make([]byte, 0, room), o.buf...)
+	}
+	o.buf = append(o.buf, s...)
+}
+
+// Len gives the bytes that were written.
+func (o *Output) Len() int { return len(o.buf) }
+
+// Value gives the text, to which nothing is written any more. It takes the buffer as it is, unless
+// more than half of that is empty.
+func (o *Output) Value() lua.LValue {
+	if len(o.buf) < cap(o.buf)/2 {
+		Reserve(o.L, len(o.buf))
+		return lua.LString(o.buf)
+	}
+	return lua.LString(unsafe.String(unsafe.SliceData(o.buf), len(o.buf)))
+}
+
+// Escape gives what replace makes of a text, in which it puts at most more bytes beside each of the bytes in special.
+func Escape(L *lua.LState, s string, replace func(string) string, special string, more int) string {
+	Charge(L, 1+len(s)/16)
+	n := 0
+	for i := range len(s) {
+		if strings.IndexByte(special, s[i]) >= 0 {
+			n++
+		}
+	}
+	if n == 0 {
+		return s
+	}
+	Reserve(L, len(s)+more*n)
+	return replace(s)
+}

@@ -1,0 +1,333 @@
+package luavalue
+
+import (
+	"fmt"
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/outgoing"
+)
+
+// Use says what the JSON of a value is for.
+type Use int
+
+// What JSON is for.
+const (
+	ForOthers  Use = iota // any JSON value
+	ForState              // whole numbers above MaxWhole are refused, which would lose digits
+	ForLog                // bytes that are no UTF-8 are replaced, and secrets are their names
+	forRequest            // see EncodeText
+)
+
+// Encoder writes Lua values as canonical JSON: keys sorted by their bytes, no spaces, numbers in
+// the shortest form that reads back the same, with an exponent where Decode would take digits
+// alone for an id. It keeps its buffers, so that a warm VM encodes without allocating.
+type Encoder struct {
+	Libraries map[*lua.LTable]bool // read-only tables of the station, which are no values
+
+	buf     []byte
+	limit   int
+	use     Use
+	fields  []field       // of the objects being written, outermost first
+	parents []*lua.LTable // the tables being written, to find cycles
+	secrets []secret
+}
+
+// secret is one that stands in the JSON.
+type secret struct {
+	at   int // the length of the JSON before it
+	name string
+}
+
+type field struct {
+	key   string
+	value lua.LValue
+}
+
+// Error says which value cannot be JSON. The path is built while the encoder returns, so that
+// the good case pays nothing for it.
+type Error struct {
+	path string
+	text string
+	Long bool // the value is not wrong, but longer than the limit
+}
+
+// At gives "root.items[3].x: text".
+func (e *Error) At(root string) string { return textutil.Clip(root+e.path, 200) + ": " + e.text }
+
+func refuse(format string, args ...any) *Error { return &Error{text: fmt.Sprintf(format, args...)} }
+
+// Encode gives the JSON of a value, of at most limit bytes. The bytes are good until the next Encode.
+func (e *Encoder) Encode(v lua.LValue, limit int, use Use) ([]byte, *Error) {
+	e.buf, e.fields, e.parents = e.buf[:0], e.fields[:0], e.parents[:0]
+	e.limit, e.use = limit, use
+	if err := e.value(v); err != nil {
+		clear(e.fields[:cap(e.fields)]) // keep nothing of the script alive
+		clear(e.parents[:cap(e.parents)])
+		return nil, err
+	}
+	return e.buf, nil
+}
+
+// EncodeText gives the JSON of a value that may have secrets, for a request that leaves the station.
+func (e *Encoder) EncodeText(v lua.LValue, limit int) (t outgoing.Text, err *Error) {
+	e.secrets = e.secrets[:0]
+	b, err := e.Encode(v, limit, forRequest)
+	if err != nil {
+		return nil, err
+	}
+	from := 0
+	for _, s := range e.secrets {
+		t = append(t, outgoing.Piece{Bytes: string(b[from:s.at])}, outgoing.Piece{Secret: s.name, Inside: outgoing.InJSON})
+		from = s.at
+	}
+	return append(t, outgoing.Piece{Bytes: string(b[from:])}), nil
+}
+
+// Trim gives back large buffers.
+func (e *Encoder) Trim() {
+	if cap(e.buf)+32*cap(e.fields) > 64<<10 {
+		e.buf, e.fields = nil, nil
+	}
+}
+
+func (e *Encoder) value(v lua.LValue) (err *Error) {
+	switch v := v.(type) {
+	case lua.LString:
+		err = e.text(string(v))
+	case lua.LNumber:
+		err = e.number(float64(v))
+	case lua.LBool:
+		e.buf = strconv.AppendBool(e.buf, bool(v))
+	case *lua.LTable:
+		err = e.table(v)
+	default:
+		t, isSecret := Secret(v)
+		switch {
+		case isSecret:
+			err = e.secret(t)
+		case v != Null && v != lua.LNil:
+			return refuse("a %s is no JSON value", v.Type())
+		default:
+			e.buf = append(e.buf, "null"...)
+		}
+	}
+	if err == nil && len(e.buf) > e.limit {
+		err = e.tooLong()
+	}
+	return err
+}
+
+func (e *Encoder) secret(t outgoing.Text) *Error {
+	switch e.use {
+	case ForLog:
+		return e.text(t.String())
+	case forRequest:
+	default:
+		return refuse("%s is a secret, which only http.send, http.fetch and the key of crypto.hmac take", textutil.Clip(t.String(), 64))
+	}
+	e.buf = append(e.buf, '"')
+	for _, p := range t {
+		if p.Secret != "" {
+			e.secrets = append(e.secrets, secret{len(e.buf), p.Secret})
+		} else if err := e.escape(p.Bytes); err != nil {
+			return err
+		}
+	}
+	e.buf = append(e.buf, '"')
+	return nil
+}
+
+func (e *Encoder) tooLong() *Error {
+	return &Error{text: fmt.Sprintf("longer than %d bytes as JSON", e.limit), Long: true}
+}
+
+func (e *Encoder) number(f float64) *Error {
+	abs := math.Abs(f)
+	switch {
+	case math.IsNaN(f):
+		return refuse("NaN is no JSON value")
+	case math.IsInf(f, 0):
+		return refuse("an infinite number is no JSON value")
+	case e.use == ForState && abs > MaxWhole:
+		return refuse("whole numbers above 2^53 lose digits; store them as strings")
+	case IsWhole(f):
+		e.buf = strconv.AppendInt(e.buf, int64(f), 10) // -0 becomes 0
+	case abs >= 1e-6 && abs <= MaxWhole:
+		e.buf = strconv.AppendFloat(e.buf, f, 'f', -1, 64)
+	default:
+		e.buf = strconv.AppendFloat(e.buf, f, 'e', -1, 64)
+	}
+	return nil
+}
+
+func (e *Encoder) table(t *lua.LTable) *Error {
+	if len(e.parents) == maxDepth {
+		return refuse("nested more than %d levels deep", maxDepth)
+	}
+	if slices.Contains(e.parents, t) {
+		return refuse("the table contains itself")
+	}
+	e.parents = append(e.parents, t)
+	err := e.content(t)
+	e.parents = e.parents[:len(e.parents)-1]
+	return err
+}
+
+func (e *Encoder) content(t *lua.LTable) *Error {
+	if n := t.MaxN(); n > 0 {
+		if key, _ := t.Next(lua.LNumber(n)); key != lua.LNil {
+			return refuse("has the key %s beside those of a sequence", KeyText(key))
+		}
+		return e.array(t, n)
+	}
+	key, value := t.Next(lua.LNil)
+	switch {
+	case key != lua.LNil:
+		return e.object(t, key, value)
+	case IsArray(t):
+		e.buf = append(e.buf, "[]"...)
+	case e.Libraries[t] && e.use != ForLog: // json:encode(v) has one, too
+		return refuse("is a library of the station, and no value: call its functions with a dot, as json.encode(value)")
+	default:
+		e.buf = append(e.buf, "{}"...)
+	}
+	return nil
+}
+
+func (e *Encoder) array(t *lua.LTable, n int) *Error {
+	c := byte('[')
+	for i := 1; i <= n; i++ {
+		e.buf = append(e.buf, c)
+		c = ','
+		v := t.RawGetInt(i)
+		if v == lua.LNil {
+			return &Error{path: fmt.Sprintf("[%d]", i), text: "a sequence has no holes; make keys that are ids strings, with tostring(id)"}
+		}
+		if err := e.value(v); err != nil {
+			err.path = fmt.Sprintf("[%d]", i) + err.path
+			return err
+		}
+	}
+	e.buf = append(e.buf, ']')
+	return nil
+}
+
+// object writes the fields of t, of which key and value are the first.
+func (e *Encoder) object(t *lua.LTable, key, value lua.LValue) *Error {
+	if IsArray(t) {
+		return refuse("has the key %s but is marked as an array", KeyText(key))
+	}
+	base := len(e.fields)
+	for ; key != lua.LNil; key, value = t.Next(key) {
+		name, ok := key.(lua.LString)
+		if !ok {
+			return refuse("the key %s is no string", KeyText(key))
+		}
+		e.fields = append(e.fields, field{string(name), value})
+	}
+	slices.SortFunc(e.fields[base:], func(a, b field) int { return strings.Compare(a.key, b.key) })
+	c := byte('{')
+	for i := base; i < len(e.fields); i++ {
+		f := e.fields[i]
+		e.buf = append(e.buf, c)
+		c = ','
+		if err := e.text(f.key); err != nil {
+			err.text = "a key is not UTF-8"
+			return err
+		}
+		e.buf = append(e.buf, ':')
+		if err := e.value(f.value); err != nil {
+			err.path = Member(f.key) + err.path
+			return err
+		}
+	}
+	e.buf = append(e.buf, '}')
+	clear(e.fields[base:])
+	e.fields = e.fields[:base]
+	return nil
+}
+
+func (e *Encoder) text(s string) *Error {
+	e.buf = append(e.buf, '"')
+	err := e.escape(s)
+	e.buf = append(e.buf, '"')
+	return err
+}
+
+// escape writes what stands between the quotes of a string.
+func (e *Encoder) escape(s string) *Error {
+	if len(s) > e.limit-len(e.buf) {
+		return e.tooLong()
+	}
+	if at := InvalidUTF8(s); at >= 0 {
+		if e.use != ForLog {
+			return refuse("the string is not UTF-8 at byte %d", at+1)
+		}
+		s = strings.ToValidUTF8(s, "\uFFFD")
+	}
+	from := 0
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c == '"' || c == '\\' {
+			e.buf = appendEscape(append(e.buf, s[from:i]...), c)
+			from = i + 1
+		}
+	}
+	e.buf = append(e.buf, s[from:]...)
+	return nil
+}
+
+// InvalidUTF8 gives the index of the first byte that is not UTF-8, -1 if there is none.
+func InvalidUTF8(s string) int {
+	if utf8.ValidString(s) {
+		return -1
+	}
+	for i, r := range s {
+		if r == utf8.RuneError && !strings.HasPrefix(s[i:], "\uFFFD") {
+			return i
+		}
+	}
+	return -1
+}
+
+func appendEscape(b []byte, c byte) []byte {
+	switch c {
+	case '"', '\\':
+		return append(b, '\\', c)
+	case '\n':
+		return append(b, `\n`...)
+	case '\r':
+		return append(b, `\r`...)
+	case '\t':
+		return append(b, `\t`...)
+	}
+	return fmt.Appendf(b, `\u%04x`, c)
+}
+
+var identifier = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
+
+// Member gives ".name", or ["any name"] for a key that is no identifier.
+func Member(key string) string {
+	if identifier.MatchString(key) {
+		return "." + key
+	}
+	return "[" + strconv.Quote(textutil.Clip(key, 40)) + "]"
+}
+
+// KeyText gives the key of a table for a message.
+func KeyText(k lua.LValue) string {
+	switch k := k.(type) {
+	case lua.LString:
+		return strconv.Quote(textutil.Clip(string(k), 40))
+	case lua.LNumber:
+		return NumberText(float64(k))
+	}
+	return "of type " + k.Type().String()
+}

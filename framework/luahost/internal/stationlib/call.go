@@ -1,0 +1,272 @@
+package stationlib
+
+import (
+	"net/textproto"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// Payload builds the script's `request`: the query parameters as strings, the last value of a repeated
+// one, overlaid by a JSON object body or by the form fields, and by params, those of the path. Errors: errs.Invalid (bad_json).
+func (s *Session) Payload(L *lua.LState, params []model.Field) (*lua.LTable, error) {
+	c := &s.Request.Call
+	s.takeForRequest(L, fieldsBytes(c.Query)+fieldsBytes(c.Form))
+	t := L.CreateTable(0, len(c.Query)+len(c.Form))
+	for _, f := range c.Query {
+		t.RawSetString(f.Name, lua.LString(f.Value))
+	}
+	for _, f := range c.Form {
+		t.RawSetString(f.Name, lua.LString(f.Value))
+	}
+	if len(c.Body) > 0 && IsJSON(c.Type) {
+		if _, err := s.decodeBody(L, t); err != nil {
+			return nil, errs.New(errs.Invalid, "bad_json", "The body is %s.", err.Error())
+		}
+	}
+	for _, f := range params {
+		t.RawSetString(f.Name, lua.LString(f.Value))
+	}
+	return t, nil
+}
+
+// decodeBody converts the JSON request body to Lua values, as luavalue.Decode does.
+// It ends a visitor's call as soon as the estimated size of the values exceeds the memory limit.
+func (s *Session) decodeBody(L *lua.LState, into *lua.LTable) (lua.LValue, error) {
+	body := s.Request.Call.Body
+	engine.Charge(L, len(body)/16)
+	size := 0
+	return luavalue.Decode(L, body, into, func(n int) {
+		// The VM notices late that it is over its limit, when the process has allocated about three times as much.
+		size += n
+		if s.Request.Call.Visitor && size > s.Limits.Memory {
+			engine.Abort(L, requestTooLarge())
+		}
+		s.takeForRequest(L, n)
+	})
+}
+
+// takeForRequest charges the VM for n bytes of values that represent the request.
+func (s *Session) takeForRequest(L *lua.LState, n int) {
+	s.requestBytes += n
+	engine.Take(L, n)
+}
+
+// BlameRequest turns a memory_limit error into errs.TooLarge if the request itself took more than half of the
+// script's memory. JSON can grow a hundredfold as Lua values, so the body size limit does not prevent that.
+// Other errors are returned unchanged.
+func (s *Session) BlameRequest(err error) error {
+	if s.requestBytes <= s.Limits.Memory/2 || !errs.Is(err, errs.Limit) || errs.From(err).CodeOf() != "memory_limit" {
+		return err
+	}
+	return requestTooLarge()
+}
+
+func requestTooLarge() error {
+	return errs.New(errs.TooLarge, "", "The request holds too many values to fit in the script's memory. Send less data per request.")
+}
+
+// fieldsBytes gives about how much a table of the fields takes.
+func fieldsBytes(fields []model.Field) int {
+	n := 0
+	for _, f := range fields {
+		n += engine.KeyBytes + len(f.Name) + len(f.Value)
+	}
+	return n
+}
+
+// NewCall gives the script's `call`. The table is empty: its parts are made when they are read, since most scripts
+// read one or two. A `call` that a script kept from an earlier call has nothing in it.
+func (s *Session) NewCall(L *lua.LState) *lua.LTable {
+	s.call = L.CreateTable(0, 0)
+	s.call.Metatable = callMeta
+	return s.call
+}
+
+// End forgets the call.
+func (s *Session) End(vm *engine.VM) {
+	s.Object, s.Request, s.call, s.parts, s.baked = nil, nil, nil, nil, nil
+	s.cookieRead = false
+	s.requestBytes = 0
+	s.Encoder.Trim()
+	clear(vm.Kept)
+	vm.Kept = append(vm.Kept[:0], s.loaded, s.Handlers)
+}
+
+var callMeta = luavalue.Protected(map[string]lua.LGFunction{
+	"__index": func(L *lua.LState) int {
+		if s := of(L); s.call != nil && L.Get(1) == s.call {
+			return engine.Return(L, s.part(L, L.Get(2).String()))
+		}
+		return 0
+	},
+	"__newindex": func(L *lua.LState) int { // a script may keep something in it
+		t, key := L.CheckTable(1), L.Get(2)
+		if key == lua.LString("cookies") {
+			L.RaiseError("call.cookies: assign each cookie by its name, as in call.cookies.theme = \"dark\"")
+		}
+		engine.AddKey(L, t, key)
+		L.RawSet(t, key, L.Get(3))
+		return 0
+	},
+})
+
+// part gives a field of `call`.
+func (s *Session) part(L *lua.LState, name string) lua.LValue {
+	if part := s.parts[name]; part != nil {
+		return part
+	}
+	build := callParts[name]
+	if build == nil {
+		return lua.LNil
+	}
+	part := build(s, L)
+	if part.Type() == lua.LTTable || name == "body" { // others are as quickly made anew
+		if s.parts == nil {
+			s.parts = map[string]lua.LValue{}
+		}
+		s.parts[name] = part
+		engine.Of(L).Kept = append(engine.Of(L).Kept, part)
+	}
+	return part
+}
+
+// callParts are the fields of `call`.
+var callParts = map[string]func(s *Session, L *lua.LState) lua.LValue{
+	"method":     func(s *Session, _ *lua.LState) lua.LValue { return lua.LString(s.Request.Call.Method) },
+	"path":       func(s *Session, _ *lua.LState) lua.LValue { return lua.LString(s.Request.Call.Path) },
+	"raw_query":  func(s *Session, _ *lua.LState) lua.LValue { return lua.LString(s.Request.Call.RawQuery) },
+	"object":     func(s *Session, _ *lua.LState) lua.LValue { return lua.LString(s.Request.Call.Object) },
+	"station":    func(s *Session, _ *lua.LState) lua.LValue { return lua.LString(s.Request.Station) },
+	"version":    func(s *Session, _ *lua.LState) lua.LValue { return lua.LNumber(s.Request.Version) },
+	"request_id": func(s *Session, _ *lua.LState) lua.LValue { return lua.LString(s.Request.Call.RequestID) },
+	"deadline": func(_ *Session, L *lua.LState) lua.LValue {
+		deadline, _ := L.Context().Deadline()
+		return lua.LNumber(Seconds(deadline))
+	},
+	"job": func(s *Session, L *lua.LState) lua.LValue {
+		j := s.Request.Call.Job
+		if j == nil {
+			return lua.LNil
+		}
+		return engine.Record(L, map[string]lua.LValue{
+			"key": lua.LString(j.ID), "name": lua.LString(j.Name), "due": lua.LNumber(Seconds(j.Due)), "attempt": lua.LNumber(j.Attempt),
+		})
+	},
+	"user": func(s *Session, _ *lua.LState) lua.LValue {
+		if user := s.Request.Call.Caller.User; user != "" {
+			return lua.LString(user)
+		}
+		return lua.LNil
+	},
+	"roles": func(s *Session, L *lua.LState) lua.LValue {
+		t := luavalue.NewArray(L, len(s.Request.Call.Caller.Roles))
+		for _, role := range s.Request.Call.Caller.Roles {
+			t.Append(lua.LString(role))
+		}
+		return t
+	},
+	"body": func(s *Session, L *lua.LState) lua.LValue {
+		s.takeForRequest(L, len(s.Request.Call.Body))
+		return lua.LString(s.Request.Call.Body)
+	},
+	"json": func(s *Session, L *lua.LState) lua.LValue {
+		c := &s.Request.Call
+		if len(c.Body) == 0 || !IsJSON(c.Type) {
+			return lua.LNil
+		}
+		v, _ := s.decodeBody(L, nil) // which Payload has read
+		return v
+	},
+	"query":   func(s *Session, L *lua.LState) lua.LValue { return lists(L, s.Request.Call.Query) },
+	"form":    func(s *Session, L *lua.LState) lua.LValue { return lists(L, s.Request.Call.Form) },
+	"headers": func(s *Session, L *lua.LState) lua.LValue { return headers(L, s.Request.Call.Header) },
+	"cookies": cookies,
+	"ip": func(s *Session, _ *lua.LState) lua.LValue {
+		if !s.Request.Call.IP.IsValid() {
+			return lua.LNil
+		}
+		return lua.LString(s.Request.Call.IP.String())
+	},
+	"host":   func(s *Session, _ *lua.LState) lua.LValue { return s.ofClient(lua.LString(s.Request.Call.Host)) },
+	"secure": func(s *Session, _ *lua.LState) lua.LValue { return s.ofClient(lua.LBool(s.Request.Call.Secure)) },
+	"uploads": func(s *Session, L *lua.LState) lua.LValue { // in the order of the form
+		t := luavalue.NewArray(L, len(s.Request.Call.Uploads))
+		for _, u := range s.Request.Call.Uploads {
+			t.Append(engine.Record(L, map[string]lua.LValue{
+				"field": lua.LString(u.Field), "name": lua.LString(u.Name), "type": lua.LString(u.Type), "size": lua.LNumber(u.Size),
+			}))
+		}
+		return t
+	},
+}
+
+// ofClient gives what the station knows of the client that sent a request; nil where an object calls.
+func (s *Session) ofClient(v lua.LValue) lua.LValue {
+	if c := &s.Request.Call; !c.IP.IsValid() && c.Host == "" {
+		return lua.LNil
+	}
+	return v
+}
+
+func init() {
+	callParts["files"] = func(s *Session, L *lua.LState) lua.LValue { // the last one of a repeated field
+		t, uploads := L.CreateTable(0, len(s.Request.Call.Uploads)), s.part(L, "uploads").(*lua.LTable)
+		for i, u := range s.Request.Call.Uploads {
+			t.RawSetString(u.Field, uploads.RawGetInt(i+1))
+		}
+		return t
+	}
+}
+
+// lists gives name → all values, in their order.
+func lists(L *lua.LState, fields []model.Field) *lua.LTable {
+	engine.Take(L, fieldsBytes(fields)+len(fields)*(engine.TableBytes+2*engine.ItemBytes))
+	t := L.CreateTable(0, len(fields))
+	for _, f := range fields {
+		values, ok := t.RawGetString(f.Name).(*lua.LTable)
+		if !ok {
+			values = luavalue.NewArray(L, 1)
+			t.RawSetString(f.Name, values)
+		}
+		values.Append(lua.LString(f.Value))
+	}
+	return t
+}
+
+// headers gives canonical name → value; the values of a repeated header are joined with commas. Reading
+// ignores case.
+func headers(L *lua.LState, fields []model.Field) lua.LValue {
+	engine.Take(L, fieldsBytes(fields))
+	t := L.CreateTable(0, len(fields))
+	for _, f := range fields {
+		name, v := textproto.CanonicalMIMEHeaderKey(f.Name), f.Value
+		if before, ok := t.RawGetString(name).(lua.LString); ok {
+			v = string(before) + ", " + v
+		}
+		t.RawSetString(name, lua.LString(v))
+	}
+	t.Metatable = headerMeta
+	return t
+}
+
+var headerMeta = luavalue.Protected(map[string]lua.LGFunction{"__index": func(L *lua.LState) int {
+	return engine.Return(L, L.CheckTable(1).RawGetString(textproto.CanonicalMIMEHeaderKey(engine.String(L, 2))))
+}})
+
+// uploadOf gives the upload that a table stands for, nil where it is none. Only the table itself counts:
+// what a script writes into it changes nothing.
+func (s *Session) uploadOf(t *lua.LTable) *model.Uploaded {
+	if list, ok := s.parts["uploads"].(*lua.LTable); ok {
+		for i := range s.Request.Call.Uploads {
+			if list.RawGetInt(i+1) == t {
+				return &s.Request.Call.Uploads[i]
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,289 @@
+package stationlib
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha1" // senders of webhooks sign with it, and an HMAC does not need what SHA-1 has lost
+	"crypto/sha256"
+	"crypto/sha512"
+	"crypto/subtle"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"hash"
+	"math"
+	"net/netip"
+	"strings"
+
+	"github.com/google/uuid"
+	lua "github.com/yuin/gopher-lua"
+	"golang.org/x/crypto/argon2"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+)
+
+func cryptoFunctions() functions {
+	return functions{
+		"random_hex": random(hex.EncodeToString), "random_token": random(base64.RawURLEncoding.EncodeToString), "uuid": cryptoUUID,
+		"hash_password": cryptoHashPassword, "verify_password": cryptoVerifyPassword,
+		"hmac": cryptoHMAC, "verify_ed25519": cryptoVerifyEd25519, "base64_decode": cryptoBase64Decode,
+		"base64": func(L *lua.LState) int {
+			s := cryptoText(L, 1)
+			engine.Reserve(L, base64.StdEncoding.EncodedLen(len(s)))
+			return engine.Return(L, lua.LString(base64.StdEncoding.EncodeToString([]byte(s))))
+		},
+		"sha256": func(L *lua.LState) int {
+			sum := sha256.Sum256([]byte(cryptoText(L, 1)))
+			return engine.Return(L, lua.LString(hex.EncodeToString(sum[:])))
+		},
+		"hmac_sha256": func(L *lua.LState) int { // of key and message
+			return engine.Return(L, lua.LString(hex.EncodeToString(authenticate(sha256.New, cryptoKey(L, 1), cryptoText(L, 2)))))
+		},
+		"constant_time_equal": func(L *lua.LState) int { // its time tells the lengths and nothing else
+			a, b := []byte(cryptoKey(L, 1)), []byte(cryptoKey(L, 2))
+			return engine.Return(L, lua.LBool(subtle.ConstantTimeCompare(a, b) == 1))
+		},
+	}
+}
+
+// cryptoText gives argument n, and charges for the work on it.
+func cryptoText(L *lua.LState, n int) string {
+	s := engine.String(L, n)
+	engine.Charge(L, 16+len(s)/16)
+	return s
+}
+
+// cryptoKey is cryptoText for an argument that may be a secret.
+func cryptoKey(L *lua.LState, n int) string {
+	t, ok := luavalue.Secret(L.Get(n))
+	if !ok {
+		return cryptoText(L, n)
+	}
+	engine.Charge(L, 16+t.Size()/16)
+	return of(L).reveal(t)
+}
+
+func authenticate(h func() hash.Hash, key, message string) []byte {
+	mac := hmac.New(h, []byte(key))
+	mac.Write([]byte(message))
+	return mac.Sum(nil)
+}
+
+var (
+	hmacHashes = map[string]func() hash.Hash{"sha1": sha1.New, "sha256": sha256.New, "sha512": sha512.New}
+	hmacForms  = map[string]func([]byte) string{
+		"hex": hex.EncodeToString, "base64": base64.StdEncoding.EncodeToString, "bytes": func(b []byte) string { return string(b) },
+	}
+)
+
+// cryptoHMAC is hmac{hash, key, message, as}. Key and message have no default: a secret that is not set
+// must not sign anything.
+func cryptoHMAC(L *lua.LState) int {
+	options, given := L.CheckTable(1), map[string]string{"hash": "sha256", "as": "hex"}
+	onlyOptions(L, "crypto.hmac", options, "hash", "key", "message", "as")
+	options.ForEach(func(key, v lua.LValue) {
+		if secret, ok := luavalue.Secret(v); ok && key == lua.LString("key") {
+			given["key"] = of(L).reveal(secret)
+			return
+		}
+		given[key.String()] = textOf(L, "crypto.hmac", key.String(), v)
+	})
+	key, hasKey := given["key"]
+	message, hasMessage := given["message"]
+	h, form := hmacHashes[given["hash"]], hmacForms[given["as"]]
+	engine.Charge(L, 32+(len(key)+len(message))/16)
+	switch {
+	case !hasKey:
+		L.RaiseError("crypto.hmac: key is missing")
+	case !hasMessage:
+		L.RaiseError("crypto.hmac: message is missing")
+	case h == nil:
+		L.RaiseError("crypto.hmac: hash must be 'sha1', 'sha256' or 'sha512', not '%s'", textutil.Clip(given["hash"], 64))
+	case form == nil:
+		L.RaiseError("crypto.hmac: as must be 'hex', 'base64' or 'bytes', not '%s'", textutil.Clip(given["as"], 64))
+	}
+	return engine.Return(L, lua.LString(form(authenticate(h, key, message))))
+}
+
+// random gives a builtin of one optional number n: the text of n random bytes.
+func random(text func([]byte) string) lua.LGFunction {
+	return func(L *lua.LState) int {
+		n := engine.OptFloat(L, 1, 32)
+		if !(n >= 1 && n <= 1024) || n != math.Trunc(n) {
+			L.ArgError(1, "the number of bytes must be a whole number from 1 to 1024")
+		}
+		engine.Charge(L, 16+int(n))
+		b := make([]byte, int(n))
+		_, _ = rand.Read(b) // never fails
+		return engine.Return(L, lua.LString(text(b)))
+	}
+}
+
+// cryptoBase64Decode is base64_decode(s): either alphabet, with or without padding; what is no base64 gives
+// nil and where it goes wrong.
+func cryptoBase64Decode(L *lua.LState) int {
+	s := cryptoText(L, 1)
+	engine.Reserve(L, len(s))
+	b, err := fromBase64(s)
+	if err != nil {
+		return engine.Nothing(L, "crypto.base64_decode", err.Error())
+	}
+	return engine.Return(L, lua.LString(b))
+}
+
+// fromBase64 decodes either alphabet, but not a mix of both. It rejects unused bits that are set, a sign of truncated input.
+func fromBase64(s string) ([]byte, error) {
+	encoding := base64.StdEncoding
+	if strings.ContainsAny(s, "-_") {
+		encoding = base64.URLEncoding
+	}
+	if !strings.Contains(s, "=") {
+		encoding = encoding.WithPadding(base64.NoPadding)
+	}
+	return encoding.Strict().DecodeString(s)
+}
+
+// cryptoVerifyEd25519 is verify_ed25519(key, message, signature). A key that is none is a mistake of the script, a
+// signature that is none comes from a stranger.
+func cryptoVerifyEd25519(L *lua.LState) int {
+	key, ok := written(cryptoText(L, 1), ed25519.PublicKeySize)
+	if !ok {
+		L.ArgError(1, "the public key must have 32 bytes, which may be written in hex digits or base64")
+	}
+	message := []byte(cryptoText(L, 2))
+	signature, ok := written(cryptoText(L, 3), ed25519.SignatureSize)
+	engine.Charge(L, 2000)
+	return engine.Return(L, lua.LBool(ok && ed25519.Verify(key, message, signature)))
+}
+
+// written gives n bytes that a text has as they are, in hex digits or in base64. Its length tells which.
+func written(s string, n int) (b []byte, ok bool) {
+	switch len(s) {
+	case n:
+		b = []byte(s)
+	case hex.EncodedLen(n):
+		b, _ = hex.DecodeString(s) // what is none is too short
+	case base64.StdEncoding.EncodedLen(n), base64.RawStdEncoding.EncodedLen(n):
+		b, _ = fromBase64(s)
+	}
+	return b, len(b) == n
+}
+
+// cryptoUUID is uuid(), of version 7.
+func cryptoUUID(L *lua.LState) int {
+	engine.Charge(L, 16)
+	return engine.Return(L, lua.LString(uuid.Must(uuid.NewV7()).String())) // random bytes never fail
+}
+
+// argon is a password's hash by argon2id, version 19, with what it was made with.
+type argon struct {
+	memory  uint32 // KiB
+	passes  uint32 // over the memory
+	threads uint8
+	salt    []byte
+	sum     []byte
+}
+
+// What verify_password computes at most: whoever writes a hash chooses its parameters.
+const (
+	maxArgonMemory  = 64 << 10  // KiB
+	maxArgonWork    = 256 << 10 // KiB times passes
+	maxArgonThreads = 16
+	maxArgonBytes   = 64 // of salt and of sum
+)
+
+// argonSteps is what one KiB of one pass counts: about the VM instructions that run in the same time.
+const argonSteps = 20
+
+// cryptoHashPassword is hash_password(password), as a PHC string. OWASP gives these parameters as the least.
+func cryptoHashPassword(L *lua.LState) int {
+	password := engine.String(L, 1)
+	a := once(L, question("hash_password", password), func() argon {
+		a := argon{memory: 19 << 10, passes: 2, threads: 1, salt: make([]byte, 16), sum: make([]byte, 32)}
+		_, _ = rand.Read(a.salt) // never fails
+		a.sum = a.compute(L, password)
+		return a
+	})
+	return engine.Return(L, lua.LString(a.String()))
+}
+
+// cryptoVerifyPassword is verify_password(password, hash): whether the hash is one of the password; nil and
+// why not for a hash that cannot be computed.
+func cryptoVerifyPassword(L *lua.LState) int {
+	password, text := engine.String(L, 1), engine.String(L, 2)
+	engine.Charge(L, 16)
+	a, why := parseArgon(text)
+	if why != "" {
+		return engine.Nothing(L, "crypto.verify_password", why)
+	}
+	sum := once(L, question(text, password), func() []byte { return a.compute(L, password) })
+	return engine.Return(L, lua.LBool(subtle.ConstantTimeCompare(sum, a.sum) == 1))
+}
+
+// question names a hash of a password without keeping it.
+func question(what, password string) string {
+	return string(authenticate(sha256.New, what, password))
+}
+
+// compute gives the sum of a password, as long as a's. It waits for its turn, and not longer than the call
+// may take: a computation that the call's end overtakes goes on to its end, in its turn, for nobody.
+func (a argon) compute(L *lua.LState, password string) []byte {
+	engine.Charge(L, len(password)/16+argonSteps*int(a.memory)*int(a.passes))
+	var client netip.Addr
+	if r := of(L).Request; r != nil {
+		client = r.Call.IP
+	}
+	sum, err := wait(L, func(ctx context.Context) ([]byte, error) {
+		if err := hashing.take(ctx, client); err != nil {
+			return nil, err
+		}
+		done := make(chan []byte, 1)
+		go func() {
+			defer hashing.end()
+			done <- argon2.IDKey([]byte(password), a.salt, a.passes, a.memory, a.threads, uint32(len(a.sum))) // at most maxArgonBytes
+		}()
+		select {
+		case sum := <-done:
+			return sum, nil
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		}
+	})
+	if err != nil { // the call still has time
+		engine.Abort(L, err)
+	}
+	return sum
+}
+
+func (a argon) parameters() string {
+	return fmt.Sprintf("m=%d,t=%d,p=%d", a.memory, a.passes, a.threads)
+}
+
+// String gives the PHC string.
+func (a argon) String() string {
+	text := base64.RawStdEncoding.EncodeToString
+	return fmt.Sprintf("$argon2id$v=%d$%s$%s$%s", argon2.Version, a.parameters(), text(a.salt), text(a.sum))
+}
+
+// parseArgon reads a PHC string whose hash may be computed, or says why not.
+func parseArgon(s string) (a argon, why string) {
+	if part := strings.Split(s, "$"); len(s) <= 512 && len(part) == 6 { // what cannot be read makes another text than s
+		_, _ = fmt.Sscanf(part[3], "m=%d,t=%d,p=%d", &a.memory, &a.passes, &a.threads)
+		a.salt, _ = base64.RawStdEncoding.DecodeString(part[4])
+		a.sum, _ = base64.RawStdEncoding.DecodeString(part[5])
+	}
+	if a.String() != s || len(a.salt) < 8 || len(a.sum) < 16 || max(len(a.salt), len(a.sum)) > maxArgonBytes {
+		return a, "the hash is not of the form $argon2id$v=19$m=…,t=…,p=…$salt$hash"
+	}
+	threads := uint32(a.threads)
+	if a.passes < 1 || threads < 1 || threads > maxArgonThreads || a.memory < 8*threads || a.memory > maxArgonMemory ||
+		uint64(a.memory)*uint64(a.passes) > maxArgonWork {
+		return a, fmt.Sprintf("the hash's parameters %s are out of bounds: at most m=%d, m*t=%d and p=%d, and m at least 8*p",
+			a.parameters(), maxArgonMemory, maxArgonWork, maxArgonThreads)
+	}
+	return a, ""
+}

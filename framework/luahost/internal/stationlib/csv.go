@@ -1,0 +1,162 @@
+package stationlib
+
+import (
+	"encoding/csv"
+	"fmt"
+	"strings"
+	"unicode/utf8"
+
+	lua "github.com/yuin/gopher-lua"
+	"golang.org/x/text/encoding/charmap"
+
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+)
+
+// fromWindows1252 reads what Excel saves as "CSV" without "UTF-8" in Europe and America.
+func fromWindows1252(L *lua.LState, text string) string {
+	n := len(text)
+	for i := range len(text) {
+		if text[i] >= utf8.RuneSelf {
+			n += 2 // at most, as for €
+		}
+	}
+	engine.Reserve(L, n)
+	engine.Charge(L, len(text)/4)
+	var b strings.Builder
+	b.Grow(n)
+	for i := range len(text) {
+		b.WriteRune(charmap.Windows1252.DecodeByte(text[i]))
+	}
+	return b.String()
+}
+
+// own copies the fields of a row, which the reader keeps in one text, and charges for the row.
+func own(L *lua.LState, fields []string) {
+	n := engine.TableBytes + len(fields)*engine.KeyBytes
+	for _, v := range fields {
+		n += len(v)
+	}
+	engine.Take(L, n)
+	engine.Charge(L, 4+4*len(fields))
+	for i, v := range fields {
+		fields[i] = strings.Clone(v)
+	}
+}
+
+// csvSeparator gives the option separator, or absent.
+func csvSeparator(L *lua.LState, function string, options *lua.LTable, absent rune) rune {
+	v := options.RawGetString("separator")
+	if v == lua.LNil {
+		return absent
+	}
+	s := textOf(L, function, "separator", v)
+	c, size := utf8.DecodeRuneInString(s)
+	if size != len(s) || size == 0 {
+		L.RaiseError("%s: separator must be one character", function)
+	}
+	if !validSeparator(c) {
+		L.RaiseError("%s: %q cannot be a separator", function, s)
+	}
+	return c
+}
+
+// validSeparator reports whether r can separate fields.
+func validSeparator(r rune) bool { return !strings.ContainsRune("\x00\"\r\n\uFFFD", r) }
+
+// csvFormat is format(rows, {columns, separator}). Rows are lists, or tables that have the columns as their keys.
+func csvFormat(L *lua.LState) int {
+	rows, options := L.CheckTable(1), L.OptTable(2, L.CreateTable(0, 0))
+	onlyOptions(L, "csv.format", options, "columns", "separator")
+	out := &engine.Output{L: L}
+	w := csv.NewWriter(outputWriter{out})
+	w.Comma = csvSeparator(L, "csv.format", options, ',')
+	write := func(fields []string) {
+		if len(fields) == 1 && fields[0] == "" { // of which the writer makes an empty line, which is no row
+			w.Flush()
+			out.Write("\"\"\n")
+		} else if err := w.Write(fields); err != nil {
+			L.RaiseError("csv.format: %v", err)
+		}
+	}
+
+	var columns []string
+	if v := options.RawGetString("columns"); v != lua.LNil {
+		list, ok := v.(*lua.LTable)
+		if !ok {
+			L.RaiseError("csv.format: columns must be a list of names, not a %s", luavalue.TypeName(v))
+		}
+		columns = csvRow(L, list, nil, "columns")
+		write(columns)
+	}
+	n, other := listOf(L, rows)
+	if other != lua.LNil {
+		L.RaiseError("csv.format: the rows must be a list, and have the key %s", luavalue.KeyText(other))
+	}
+	for i := 1; i <= n; i++ {
+		what := fmt.Sprintf("row %d", i)
+		row, ok := rows.RawGetInt(i).(*lua.LTable)
+		if !ok {
+			L.RaiseError("csv.format: %s is no table", what)
+		}
+		write(csvRow(L, row, columns, what))
+	}
+	w.Flush()
+	text := out.Value().String()
+	if separatorLineStart.MatchString(text) { // without a real declaration, a reader would take the first row for one
+		engine.Reserve(L, len(text))
+		text = "sep=" + string(w.Comma) + "\n" + text
+	}
+	return engine.Return(L, lua.LString(text))
+}
+
+// csvRow gives the texts of a row: those of a list, or where there are columns, of the fields with these names.
+func csvRow(L *lua.LState, row *lua.LTable, columns []string, what string) []string {
+	n, other := listOf(L, row)
+	switch {
+	case columns != nil && n > 0:
+		L.RaiseError("csv.format: %s is a list, and columns names fields", what)
+	case columns == nil && other != lua.LNil:
+		L.RaiseError("csv.format: %s has the key %s: say the order of such fields with columns", what, luavalue.KeyText(other))
+	case columns != nil:
+		n = len(columns)
+	}
+	engine.Charge(L, 4+4*n)
+	engine.Take(L, 16*n)
+	fields := make([]string, n)
+	for i := range fields {
+		v := row.RawGetInt(i + 1)
+		if columns != nil {
+			v = row.RawGetString(columns[i])
+		}
+		switch v.Type() {
+		case lua.LTNil:
+		case lua.LTString, lua.LTNumber, lua.LTBool:
+			fields[i] = luavalue.Text(v)
+		default:
+			if v != luavalue.Null {
+				L.RaiseError("csv.format: field %d of %s is a %s", i+1, what, v.Type())
+			}
+		}
+	}
+	return fields
+}
+
+// listOf gives the length of a list that may have holes, and a key that is not one of the list, LNil if there is none.
+func listOf(L *lua.LState, t *lua.LTable) (n int, other lua.LValue) {
+	last := lua.LNil
+	if n = t.MaxN(); n > 0 {
+		last = lua.LNumber(n)
+	}
+	other, _ = engine.Next(L, t, last)
+	return n, other
+}
+
+// outputWriter is an Output for functions that want an io.Writer.
+type outputWriter struct{ *engine.Output }
+
+func (w outputWriter) Write(b []byte) (int, error) {
+	engine.Charge(w.L, len(b)/16)
+	w.Output.Write(string(b))
+	return len(b), nil
+}

@@ -1,0 +1,177 @@
+package stationlib
+
+import (
+	"cmp"
+	"context"
+	"mime"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+var fileFunctions = map[string]lua.LGFunction{
+	"put": filesPut, "get": filesGet, "list": filesList, "delete": filesDelete,
+	"exists": filesExists, "stat": filesStat, "response": filesResponse,
+}
+
+// ask has the object do something that may wait for storage. Where it fails, the call ends.
+func ask[T any](L *lua.LState, do func(ctx context.Context) (T, error)) T {
+	v, err := engine.Wait(L, do)
+	engine.Check(L, err)
+	return v
+}
+
+// fileArg gives the first argument as a file's name. A text that can be no name is that of a file which is not there: it is
+// often the path that somebody asks for.
+func fileArg(L *lua.LState, function string) string {
+	engine.Charge(L, 64)
+	return nameArg(L, 1, function, "the name")
+}
+
+// fileOf gives the file that the first argument names, nil where there is none.
+func fileOf(L *lua.LState, function string) *storage.File {
+	s, name := during(L, "files"), fileArg(L, function)
+	return ask(L, func(ctx context.Context) (*storage.File, error) {
+		f, ok, err := s.Object.File(ctx, name)
+		if !ok {
+			return nil, err
+		}
+		return &f, err
+	})
+}
+
+// filesPut is put(name, bytes_or_upload, type) and gives what stat gives.
+func filesPut(L *lua.LState) int {
+	s := during(L, "files")
+	name, media := fileArg(L, "files.put"), mediaArg(L)
+	if err := storage.CheckFileName(name); err != nil {
+		L.RaiseError("files.put: %s", errs.From(err).Text())
+	}
+	const unknown = "application/octet-stream"
+	var f storage.File
+	switch v := L.Get(2).(type) {
+	case lua.LString:
+		engine.Charge(L, len(v)/16)
+		f = ask(L, func(ctx context.Context) (storage.File, error) {
+			return s.Object.PutFile(ctx, name, cmp.Or(media, unknown), string(v))
+		})
+	case *lua.LTable:
+		u := s.uploadOf(v)
+		if u == nil {
+			L.RaiseError("files.put: the table is no upload of this call; take one from call.files")
+		}
+		f = ask(L, func(ctx context.Context) (storage.File, error) {
+			return s.Object.PutUpload(ctx, name, cmp.Or(media, u.Type, unknown), *u)
+		})
+	default:
+		L.RaiseError("files.put: the bytes must be a string or an upload, not a %s", L.Get(2).Type())
+	}
+	return engine.Return(L, fileRow(L, &f))
+}
+
+// mediaArg gives the third argument as a media type; "" means that there is none.
+func mediaArg(L *lua.LState) string {
+	if L.Get(3) == lua.LNil {
+		return ""
+	}
+	s := nameArg(L, 3, "files.put", "the type")
+	media, _, err := mime.ParseMediaType(s)
+	if err != nil || !strings.Contains(media, "/") || storage.CheckMediaType(s) != nil {
+		L.RaiseError("files.put: the type must be a media type such as text/plain, not '%s'", textutil.Clip(s, 64))
+	}
+	return s
+}
+
+func filesGet(L *lua.LState) int {
+	s, f := during(L, "files"), fileOf(L, "files.get")
+	if f == nil {
+		return engine.Return(L, lua.LNil)
+	}
+	if f.Size > int64(s.Limits.Memory) {
+		engine.Abort(L, errs.New(errs.Limit, "file_read_limit",
+			"The file %q has %d bytes, and a script holds %d at most; answer with files.response to send it.", textutil.Clip(f.Name, 64), f.Size, s.Limits.Memory))
+	}
+	engine.Reserve(L, int(f.Size))
+	return engine.Return(L, lua.LString(ask(L, func(ctx context.Context) ([]byte, error) { return s.Object.ReadFile(ctx, f.Name) })))
+}
+
+func filesList(L *lua.LState) int {
+	s, rows := during(L, "files"), luavalue.NewArray(L, 0)
+	return engine.Return(L, ask(L, func(ctx context.Context) (*lua.LTable, error) {
+		return rows, s.Object.EachFile(ctx, func(f storage.File) bool {
+			engine.Charge(L, 64)
+			rows.Append(fileRow(L, &f))
+			return true
+		})
+	}))
+}
+
+func filesDelete(L *lua.LState) int {
+	s, name := during(L, "files"), fileArg(L, "files.delete")
+	ask(L, func(ctx context.Context) (any, error) { return nil, s.Object.DeleteFile(ctx, name) })
+	return 0
+}
+
+func filesExists(L *lua.LState) int {
+	return engine.Return(L, lua.LBool(fileOf(L, "files.exists") != nil))
+}
+
+func filesStat(L *lua.LState) int {
+	if f := fileOf(L, "files.stat"); f != nil {
+		return engine.Return(L, fileRow(L, f))
+	}
+	return engine.Return(L, lua.LNil)
+}
+
+// fileRow is a file as scripts see it.
+func fileRow(L *lua.LState, f *storage.File) *lua.LTable {
+	return engine.Record(L, map[string]lua.LValue{
+		"name": lua.LString(f.Name), "size": lua.LNumber(f.Size), "type": lua.LString(f.Type),
+		"hash": lua.LString(f.Hash), "time": lua.LNumber(Seconds(f.Time)),
+	})
+}
+
+// fileAnswer is what files.response gives: the name of the file to answer with.
+type fileAnswer string
+
+var fileAnswerMeta = luavalue.Protected(nil)
+
+// filesResponse is response(name): a value to return. A file that is not there ends the call as
+// fail(404, …) does.
+func filesResponse(L *lua.LState) int {
+	f := fileOf(L, "files.response")
+	if f == nil {
+		engine.Abort(L, noFile(L.Get(1).String()))
+	}
+	return engine.Return(L, &lua.LUserData{Value: fileAnswer(f.Name), Metatable: fileAnswerMeta})
+}
+
+func noFile(name string) *errs.Error {
+	e := errs.New(errs.Refused, "no_such_file", "There is no file %q.", textutil.Clip(name, storage.MaxFileName))
+	e.Status = 404
+	return e
+}
+
+// FileAnswer gives the file that a value of files.response stands for, as it is when the call ends, nil
+// where the value is none.
+func (s *Session) FileAnswer(ctx context.Context, v lua.LValue) (*storage.File, error) {
+	u, ok := v.(*lua.LUserData)
+	if !ok {
+		return nil, nil
+	}
+	name, ok := u.Value.(fileAnswer)
+	if !ok {
+		return nil, nil
+	}
+	f, ok, err := s.Object.File(ctx, string(name)) // response has looked: nothing is waited for
+	if err == nil && !ok {
+		err = noFile(string(name))
+	}
+	return &f, err
+}

@@ -1,0 +1,280 @@
+package stationlib
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"html"
+	"net/url"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+)
+
+// htmlEscape is escape(s): what is text in an element and in a quoted attribute.
+func htmlEscape(L *lua.LState) int {
+	return engine.Return(L, lua.LString(escaped(L, engine.String(L, 1))))
+}
+
+func escaped(L *lua.LState, s string) string {
+	return engine.Escape(L, s, html.EscapeString, `&<>"'`, 4)
+}
+
+// htmlJSON is json(value): JSON in which nothing ends a <script> or begins a comment there.
+func htmlJSON(L *lua.LState) int {
+	text := jsonText(L, "html.json")
+	return engine.Return(L, lua.LString(engine.Escape(L, text, func(s string) string {
+		var b bytes.Buffer
+		json.HTMLEscape(&b, []byte(s))
+		return b.String()
+	}, "<>&\xe2", 5))) // of which U+2028 and U+2029 begin with the last
+}
+
+// htmlURL is url(value): a text as a part of an address, or the fields of a table as a query. It escapes what
+// encodeURIComponent does and !'()*, so that no quote ends an attribute.
+func htmlURL(L *lua.LState) int {
+	fields, ok := L.Get(1).(*lua.LTable)
+	if !ok {
+		text := engine.String(L, 1)
+		reserveURL(L, len(text))
+		return engine.Return(L, lua.LString(withoutPlus(url.QueryEscape(text))))
+	}
+	query := url.Values{}
+	for key, v := engine.Next(L, fields, lua.LNil); key != lua.LNil; key, v = engine.Next(L, fields, key) {
+		name, ok := key.(lua.LString)
+		if !ok {
+			L.RaiseError("html.url: the key %s is no name of a field", luavalue.KeyText(key))
+		}
+		if v.Type() != lua.LTBool && !lua.LVCanConvToString(v) {
+			L.RaiseError("html.url: the field %s must be a string, a number or a boolean, not a %s", luavalue.KeyText(key), luavalue.TypeName(v))
+		}
+		text := luavalue.Text(v)
+		query.Set(string(name), text)
+		engine.Take(L, engine.KeyBytes+16) // what the query has beside the texts
+		reserveURL(L, len(name)+len(text)+2)
+	}
+	return engine.Return(L, lua.LString(withoutPlus(query.Encode())))
+}
+
+// reserveURL charges for the address of n bytes, each of which may become three, twice.
+func reserveURL(L *lua.LState, n int) {
+	engine.Charge(L, 4+n/8)
+	engine.Reserve(L, 6*n)
+}
+
+// withoutPlus writes spaces so that they are right in a path, too.
+func withoutPlus(escaped string) string { return strings.ReplaceAll(escaped, "+", "%20") }
+
+// The templates of html.render are a part of Mustache: values, sections, comments. Templates have no
+// code, no partials and no other delimiters. What they show is plain data: metatables have no part in it.
+const (
+	maxTemplate = 256 << 10 // bytes
+	maxSections = 64        // within each other
+)
+
+// tag is one of a template.
+type tag struct {
+	sign string // { or & is raw, # or ^ begins a section, / ends it, ! is a comment; empty for {{name}}
+	name string
+	at   int // where it stands in the template
+}
+
+func (t tag) String() string { return "{{" + t.sign + textutil.Clip(t.name, 64) + "}}" }
+
+// renderer writes a template while it reads it; what a section repeats is read again.
+type renderer struct {
+	L        *lua.LState
+	template string
+	at       int          // how far it was read
+	scopes   []lua.LValue // where names are looked up, innermost last
+	sections int          // that are not closed
+	out      engine.Output
+}
+
+// htmlRender is render(template, values).
+func htmlRender(L *lua.LState) int {
+	r := renderer{L: L, template: engine.String(L, 1), scopes: []lua.LValue{L.OptTable(2, L.CreateTable(0, 0))}, out: engine.Output{L: L}}
+	if len(r.template) > maxTemplate {
+		L.ArgError(1, "the template is longer than 256 KiB")
+	}
+	r.run(tag{}, true)
+	return engine.Return(L, r.out.Value())
+}
+
+func (r *renderer) line(at int) int { return 1 + strings.Count(r.template[:at], "\n") }
+
+func (r *renderer) fail(at int, format string, args ...any) {
+	r.L.RaiseError("html.render: line %d of the template: %s", r.line(at), fmt.Sprintf(format, args...))
+}
+
+// run writes the template up to the end of a section, or all of it. It only reads where show is false.
+func (r *renderer) run(section tag, show bool) {
+	for {
+		text, t, ok := r.next()
+		if show {
+			r.out.Write(text)
+		}
+		switch {
+		case !ok && section.sign != "":
+			r.fail(section.at, "%s is never closed", section)
+		case !ok:
+			return
+		case t.sign == "/" && section.sign == "":
+			r.fail(t.at, "%s closes nothing", t)
+		case t.sign == "/" && t.name != section.name:
+			r.fail(t.at, "%s stands where %s of line %d is to be closed", t, section, r.line(section.at))
+		case t.sign == "/":
+			return
+		case t.sign == "#", t.sign == "^":
+			r.section(t, show)
+		case !show, t.sign == "!":
+		case t.sign == "":
+			r.out.Write(escaped(r.L, r.text(t)))
+		default:
+			r.out.Write(r.text(t))
+		}
+	}
+}
+
+// next reads the text up to the next tag, and that. A section's tag or a comment that stands alone on its line takes
+// the whole line with it.
+func (r *renderer) next() (text string, t tag, ok bool) {
+	text, rest, found := strings.Cut(r.template[r.at:], "{{")
+	t.at = r.at + len(text)
+	if !found {
+		return text, t, false
+	}
+	end := "}}"
+	if strings.HasPrefix(rest, "{") {
+		end = "}}}"
+	}
+	inner, after, found := strings.Cut(rest, end)
+	if !found {
+		head, _, _ := strings.Cut(rest, "\n")
+		r.fail(t.at, "the tag {{%s has no %s", textutil.Clip(head, 64), end)
+	}
+	if t.name = strings.TrimSpace(inner); t.name != "" && strings.IndexByte("{&#^/!>=", t.name[0]) >= 0 {
+		t.sign, t.name = t.name[:1], strings.TrimSpace(t.name[1:])
+	}
+	spaces := 0
+	if t.sign != "" && strings.IndexByte("#^/!", t.sign[0]) >= 0 {
+		text, after, spaces = alone(text, after, r.at == 0 || r.template[r.at-1] == '\n')
+	}
+	engine.Charge(r.L, 8+(t.at-r.at+len(inner)+spaces)/16)
+	r.at = len(r.template) - len(after)
+	switch {
+	case t.sign == "!":
+	case t.sign == ">", t.sign == "=":
+		r.fail(t.at, "{{%s is not available: a template has no partials and no other delimiters", t.sign)
+	case t.name != "." && (strings.Contains("."+t.name+".", "..") || strings.ContainsAny(t.name, " \t\r\n{}")):
+		r.fail(t.at, "%s has no name that can be looked up", t)
+	}
+	return text, t, true
+}
+
+// alone cuts the rest of the line from the texts before and after a tag if that line has only spaces beside the tag.
+// atStart says that before begins a line. spaces is how many bytes behind the tag were looked at.
+func alone(before, after string, atStart bool) (text, rest string, spaces int) {
+	text, rest = strings.TrimRight(before, " \t"), strings.TrimLeft(after, " \t")
+	spaces = len(after) - len(rest)
+	begins := strings.HasSuffix(text, "\n") || text == "" && atStart
+	next, ends := strings.CutPrefix(strings.TrimPrefix(rest, "\r"), "\n")
+	if begins && (ends || rest == "") {
+		return text, next, spaces
+	}
+	return before, after, spaces
+}
+
+// section writes a section once for each of its items, and reads one that has none.
+func (r *renderer) section(t tag, show bool) {
+	if r.sections++; r.sections > maxSections {
+		r.fail(t.at, "more than %d sections within each other", maxSections)
+	}
+	var items []lua.LValue
+	if show {
+		items = r.items(t)
+	}
+	from := r.at
+	for _, item := range items {
+		r.at, r.scopes = from, append(r.scopes, item)
+		r.run(t, true)
+		r.scopes = r.scopes[:len(r.scopes)-1]
+	}
+	if len(items) == 0 {
+		r.run(t, false)
+	}
+	r.sections--
+}
+
+// items gives those of a list, and any other value that is not false as one; for ^ one where there are none.
+func (r *renderer) items(t tag) []lua.LValue {
+	v := r.lookup(t.name)
+	list, isTable := v.(*lua.LTable)
+	none := v == luavalue.Null || lua.LVIsFalse(v) || v == lua.LString("") // a form sends "" for an empty field
+	if isTable {
+		key, _ := list.Next(lua.LNil)
+		none = key == lua.LNil
+	}
+	switch {
+	case none != (t.sign == "^"):
+		return nil
+	case none:
+		return r.scopes[len(r.scopes)-1:]
+	case isTable && list.Len() > 0:
+		return engine.Array(list)[:list.Len()]
+	}
+	r.refuseCode(t, v)
+	return []lua.LValue{v}
+}
+
+// lookup finds a name: its first part in the innermost scope that has it, what stands behind a dot in
+// the value before the dot. LNil if there is none.
+func (r *renderer) lookup(name string) lua.LValue {
+	if name == "." {
+		return r.scopes[len(r.scopes)-1]
+	}
+	first, rest, dotted := strings.Cut(name, ".")
+	v := lua.LNil
+	for i := len(r.scopes) - 1; i >= 0 && v == lua.LNil; i-- {
+		engine.Charge(r.L, 1)
+		v = fieldOf(r.scopes[i], first)
+	}
+	for dotted {
+		engine.Charge(r.L, 1)
+		first, rest, dotted = strings.Cut(rest, ".")
+		v = fieldOf(v, first)
+	}
+	return v
+}
+
+func fieldOf(v lua.LValue, name string) lua.LValue {
+	if t, ok := v.(*lua.LTable); ok {
+		return t.RawGetString(name)
+	}
+	return lua.LNil
+}
+
+// text gives the text of a value: none for nil and json.null.
+func (r *renderer) text(t tag) string {
+	v := r.lookup(t.name)
+	if v == lua.LNil || v == luavalue.Null {
+		return ""
+	}
+	if v.Type() == lua.LTTable {
+		r.fail(t.at, "%s is a table", t)
+	}
+	r.refuseCode(t, v)
+	return luavalue.Text(v)
+}
+
+// refuseCode raises where a value is no data.
+func (r *renderer) refuseCode(t tag, v lua.LValue) {
+	switch v.Type() {
+	case lua.LTFunction, lua.LTUserData, lua.LTThread:
+		r.fail(t.at, "%s is a %s", t, luavalue.TypeName(v))
+	}
+}

@@ -1,0 +1,104 @@
+package stationlib
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// mailSend is send{to, reply_to, subject, text, html, name, retries}: a job that sends a mail. It gives the job's name, or nil and why
+// there is none. Addresses often come from visitors, whose call must not fail for that, so the object's log has the reason too.
+func mailSend(L *lua.LState) int {
+	const function = "mail.send"
+	s := during(L, "mail")
+	options := L.CheckTable(1)
+	onlyOptions(L, function, options, "to", "reply_to", "subject", "text", "html", "name", "retries")
+	text := func(name string) string { return textOption(L, function, name, options.RawGetString(name)) }
+	m := outgoing.Mail{ReplyTo: text("reply_to"), Subject: text("subject"), Text: text("text"), HTML: text("html")}
+	if list, ok := options.RawGetString("to").(*lua.LTable); ok {
+		for i := range list.Len() {
+			m.To = append(m.To, textOf(L, function, "an address", list.RawGetInt(i+1)))
+		}
+	} else if to := text("to"); to != "" {
+		m.To = []string{to}
+	}
+	dropped := m.DropInvalidReplyTo()
+	if err := s.admits(L, &m); err != nil {
+		s.warnMail(L, "a mail was not sent", &m, err)
+		return engine.Nothing(L, function, err.Error())
+	}
+	if dropped != nil {
+		s.warnMail(L, "an email is sent without its invalid Reply-To address", &m, dropped)
+	}
+	return s.stage(L, function, jobs.Job{Due: s.now(), Mail: &m}, options)
+}
+
+// warnMail writes a warning about m to the object's log.
+func (s *Session) warnMail(L *lua.LState, message string, m *outgoing.Mail, cause error) {
+	fields, err := json.Marshal(map[string]any{"error": cause.Error(), "to": m.To, "subject": m.Subject})
+	engine.Check(L, err)
+	engine.Check(L, s.Object.Log(storage.Warning, message, fields))
+}
+
+// admits says why a mail cannot be sent; if it can, it counts.
+func (s *Session) admits(L *lua.LState, m *outgoing.Mail) error {
+	if err := m.Check(); err != nil {
+		return err
+	}
+	if len(m.Text)+len(m.HTML) > s.Limits.Value {
+		return fmt.Errorf("text and html have more than %d bytes", s.Limits.Value)
+	}
+	if _, test := s.Object.(rehearsal); !test && s.Settings.Outgoing.SMTP == "" {
+		return s.unsent(errors.New("the station has no mail server: name one in the variable STATION_SMTP, or with smtp in station.hcl"))
+	}
+	return s.unsent(s.countMails(L, len(m.To)))
+}
+
+// unsent has the station tell people of a mail that was refused for another reason than what it holds: visitors write wrong addresses.
+func (s *Session) unsent(err error) error {
+	if err != nil {
+		s.Object.Unsent(err.Error())
+	}
+	return err
+}
+
+// sentKey is where an object keeps to how many people it has sent mails, by minutes since 1970.
+const sentKey = jobs.Reserved + "mails"
+
+// countMails counts n mails, unless the object would send more within an hour than it may.
+func (s *Session) countMails(L *lua.LState, n int) error {
+	sent := map[int64]int{}
+	if value, ok := s.Object.Get(sentKey); ok {
+		if err := json.Unmarshal(value, &sent); err != nil {
+			engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.mail", err, "The number of mails that the object has sent cannot be read."))
+		}
+	}
+	now := s.now().Unix() / 60
+	sum := n
+	for minute, count := range sent {
+		if age := now - minute; age < 0 || age >= 60 {
+			delete(sent, minute)
+			continue
+		}
+		sum += count
+	}
+	if most := s.Settings.Outgoing.MailRate; sum > most {
+		return fmt.Errorf("the object may send mails to %d people an hour, and would reach %d: send it later, or set mails_per_hour in station.hcl", most, sum)
+	}
+	sent[now] += n
+	value, err := json.Marshal(sent)
+	if err != nil {
+		panic(err) // it has numbers alone
+	}
+	engine.Charge(L, 1000)
+	engine.Check(L, s.Object.Set(sentKey, value))
+	return nil
+}

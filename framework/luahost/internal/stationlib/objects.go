@@ -1,0 +1,121 @@
+package stationlib
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/luahost/routes"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// objectsCall is call(id, method, request): the value and the status that the other object answers. A
+// failure is a value too.
+func objectsCall(L *lua.LState) int {
+	s, vm := during(L, "objects"), engine.Of(L)
+	address, method := nameArg(L, 1, "objects.call", "the id"), nameArg(L, 2, "objects.call", "the method")
+	if !slices.Contains(routes.Methods, method) {
+		L.RaiseError("objects.call: the method must be one of %s, not '%s'", strings.Join(routes.Methods, ", "), textutil.Clip(method, 64))
+	}
+	deadline, _ := vm.Deadline()
+	c := model.Call{Method: method, Path: "/objects/" + address, Deadline: deadline}
+	if request := L.Get(3); request != lua.LNil {
+		if request.Type() != lua.LTTable {
+			L.RaiseError("objects.call: the request must be a table, not a %s", luavalue.TypeName(request))
+		}
+		c.Type = "application/json"
+		c.Body = s.encode(L, request, s.Limits.Request, luavalue.ForOthers, "objects.call", "request")
+		if c.Body == nil {
+			engine.Abort(L, errs.New(errs.Limit, "request_limit", "A request to another object is longer than %d bytes.", s.Limits.Request))
+		}
+	}
+	engine.Charge(L, 1000)
+	var r model.Result
+	var err error
+	if c.Object, c.Station, err = id.ParseAddress(address); err == nil {
+		r, err = engine.Wait(L, func(context.Context) (model.Result, error) { return s.Object.Invoke(c) })
+	}
+	if err != nil {
+		if errors.Is(err, ErrAgain) {
+			engine.Abort(L, err)
+		}
+		e := errs.From(err)
+		return engine.Return(L, s.errorTable(L, e), lua.LNumber(e.HTTPStatus()))
+	}
+	return engine.Return(L, answerValue(L, method, r), lua.LNumber(r.Status))
+}
+
+// errorTable is the error as HTTP clients get it. Line and traceback are for callers who may see the source.
+func (s *Session) errorTable(L *lua.LState, e *errs.Error) *lua.LTable {
+	fields := map[string]lua.LValue{"status": lua.LString("error"), "error": lua.LString(e.Text()), "code": lua.LString(e.CodeOf())}
+	if s.Request.Call.Caller.Has(id.RoleOperator) && e.Kind != errs.Refused {
+		if e.Line > 0 {
+			fields["line"] = lua.LNumber(e.Line)
+		}
+		if e.Traceback != "" {
+			fields["traceback"] = lua.LString(e.Traceback)
+		}
+	}
+	return engine.Record(L, fields)
+}
+
+// answerValue gives what an object answered: JSON as a value, other bytes as a string, also those that
+// are called JSON and are none; nil where there is no body, as for HEAD. Of a file it says what
+// files.stat says: its bytes stay where they are.
+func answerValue(L *lua.LState, method string, r model.Result) lua.LValue {
+	if r.File != nil && method != "HEAD" {
+		return fileRow(L, r.File)
+	}
+	if method == "HEAD" || len(r.Body) == 0 {
+		return lua.LNil
+	}
+	for _, f := range r.Header {
+		if f.Name != "Content-Type" || !IsJSON(f.Value) {
+			continue
+		}
+		if v, err := decode(L, r.Body); err == nil {
+			return v
+		}
+	}
+	engine.Reserve(L, len(r.Body))
+	return lua.LString(r.Body)
+}
+
+// IsJSON reports whether a Content-Type is one of JSON.
+func IsJSON(contentType string) bool {
+	media, _, _ := strings.Cut(strings.ToLower(contentType), ";")
+	media = strings.TrimSpace(media)
+	return media == "application/json" || strings.HasSuffix(media, "+json")
+}
+
+func objectsList(L *lua.LState) int {
+	s, prefix := during(L, "objects"), ""
+	if L.Get(1) != lua.LNil {
+		prefix = nameArg(L, 1, "objects.list", "the prefix")
+	}
+	ids := s.Object.InService(prefix)
+	engine.Charge(L, 16*(len(ids)+1))
+	engine.Reserve(L, 2*engine.ItemBytes*len(ids))
+	t := luavalue.NewArray(L, len(ids))
+	for _, name := range ids {
+		t.Append(lua.LString(name))
+	}
+	return engine.Return(L, t)
+}
+
+// objectsExists is exists(id): whether this station has the object. A text that is no id names none.
+func objectsExists(L *lua.LState) int {
+	s := during(L, "objects")
+	name, station, err := id.ParseAddress(nameArg(L, 1, "objects.exists", "the id"))
+	engine.Charge(L, 16)
+	here := station == "" || station == s.Request.Station
+	return engine.Return(L, lua.LBool(err == nil && here && s.Object.Exists(name)))
+}

@@ -1,0 +1,66 @@
+package stationlib
+
+import (
+	"cmp"
+	"net/http"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// route is route(pattern, handler), for the top level of a script. It gives the handler. A test calls route(pattern) for
+// that of a route that is there.
+func route(L *lua.LState) int {
+	s := of(L)
+	pattern, handler := nameArg(L, 1, "route", "the pattern"), L.Get(2)
+	wrong := func(why string) { L.RaiseError("route: \"%s\": %s", textutil.Clip(pattern, 64), why) }
+	switch text, isText := handler.(lua.LString); {
+	case s.Object != nil && L.GetTop() == 1:
+		if s.Handlers != nil {
+			handler = s.Handlers.RawGetString(pattern)
+		}
+		if handler == lua.LNil {
+			wrong("there is no such route")
+		}
+		return engine.Return(L, handler)
+	case s.Object != nil:
+		wrong("only the top level of a script has routes, not a call")
+	case handler == lua.LNil:
+		wrong("the handler is nil; define the function above this line")
+	case isText && len(text) > s.Limits.Response:
+		wrong("the text is longer than an answer may be; store it as a file")
+	case !isText && handler.Type() != lua.LTFunction:
+		wrong("the handler must be a function or a text, not a " + luavalue.TypeName(handler))
+	}
+	engine.Charge(L, 16*(1+len(s.Routes.Patterns))) // with each of which the pattern may be compared
+	if err := s.Routes.Add(pattern); err != nil {
+		wrong(err.Error())
+	}
+	if s.Handlers == nil {
+		s.Handlers = L.CreateTable(0, 8)
+		engine.Of(L).Kept = append(engine.Of(L).Kept, s.Handlers)
+	}
+	s.Handlers.RawSetString(pattern, handler)
+	return engine.Return(L, handler)
+}
+
+// Text gives the answer of a route whose handler is a text.
+func (s *Session) Text(pattern string, text lua.LString) model.Result {
+	header := s.texts[pattern]
+	if header == nil {
+		header = []model.Field{
+			{Name: "Content-Type", Value: cmp.Or(storage.MediaType(pattern), "text/html; charset=utf-8")},
+			{Name: "Etag", Value: `"` + storage.Hash([]byte(text)) + `"`},
+		}
+		if s.texts == nil {
+			s.texts = map[string][]model.Field{}
+		}
+		s.texts[pattern] = header
+	}
+	return model.Result{Status: http.StatusOK, Header: header, Body: []byte(text)}
+}

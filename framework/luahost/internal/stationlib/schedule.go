@@ -1,0 +1,152 @@
+package stationlib
+
+import (
+	"encoding/json"
+	"errors"
+	"math"
+	"strings"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	maxJobName = 256
+	maxRetries = 1000
+	maxAfter   = 100 * 366 * 24 * 3600 // seconds
+)
+
+func (s *Session) now() time.Time { return time.Now().Add(s.ahead) }
+
+// scheduleAfter is after(seconds, function, payload, options).
+func scheduleAfter(L *lua.LState) int {
+	s := during(L, "schedule")
+	seconds := engine.Float(L, 1)
+	if !(seconds >= 0 && seconds <= maxAfter) {
+		L.ArgError(1, "the seconds must be from 0 to 100 years")
+	}
+	return s.schedule(L, "schedule.after", s.now().Add(time.Duration(seconds*float64(time.Second))))
+}
+
+// scheduleAt is at(time, function, payload, options).
+func scheduleAt(L *lua.LState) int {
+	s := during(L, "schedule")
+	engine.RejectNil(L, 1, "a time")
+	t, ok := time.Time{}, false
+	if text, isText := L.Get(1).(lua.LString); isText {
+		var err error
+		t, err = parseTime(string(text), time.UTC)
+		if err != nil && !errors.Is(err, errTimeSyntax) {
+			L.ArgError(1, "'"+string(text)+"' "+err.Error())
+		}
+		ok = err == nil
+	} else {
+		t, ok = timeOf(engine.Float(L, 1))
+	}
+	if !ok || t.Unix() < 0 {
+		L.ArgError(1, "the time must be seconds since 1970, or a text like 2006-01-02T15:04:05Z")
+	}
+	return s.schedule(L, "schedule.at", t)
+}
+
+func (s *Session) schedule(L *lua.LState, function string, due time.Time) int {
+	j := jobs.Job{Due: due, Run: s.functionNamed(L, function, L.Get(2))}
+	if payload := L.Get(3); payload != lua.LNil {
+		if j.Payload = s.encode(L, payload, s.Limits.Value, luavalue.ForState, function, "payload"); j.Payload == nil {
+			engine.Abort(L, errs.New(errs.Limit, "value_limit", "The payload of a job is longer than %d bytes.", s.Limits.Value))
+		}
+	}
+	options, ok := L.Get(4).(*lua.LTable)
+	if !ok {
+		if L.Get(4) != lua.LNil {
+			L.ArgError(4, "the options must be a table such as { name = \"remind 17\" }")
+		}
+		options = L.CreateTable(0, 0)
+	}
+	onlyOptions(L, function, options, "name", "retries")
+	return s.stage(L, function, j, options)
+}
+
+// functionNamed gives the name of a global function of the script.
+func (s *Session) functionNamed(L *lua.LState, function string, v lua.LValue) string {
+	name, isText := v.(lua.LString)
+	if _, ok := engine.Of(L).Globals.RawGetString(string(name)).(*lua.LFunction); !ok || !isText {
+		L.RaiseError("%s: %s is not the name of a global function, which stands in quotes", function, luavalue.Shown(v))
+	}
+	return string(name)
+}
+
+// stage stores a job with the options name and retries, and gives its name.
+func (s *Session) stage(L *lua.LState, function string, j jobs.Job, options *lua.LTable) int {
+	j.ID = id.NewRequest()
+	if j.Name = textOption(L, function, "name", options.RawGetString("name")); j.Name == "" {
+		j.Name = j.ID
+	}
+	if len(j.Name) > maxJobName || !utf8.ValidString(j.Name) || strings.ContainsFunc(j.Name, unicode.IsControl) {
+		L.RaiseError("%s: the name must be text of one line, and have at most %d bytes", function, maxJobName)
+	}
+	j.Retries = jobs.DefaultRetries
+	if v := options.RawGetString("retries"); v != lua.LNil {
+		n, ok := v.(lua.LNumber)
+		if !ok || !(n >= 0 && n <= maxRetries) || n != lua.LNumber(math.Trunc(float64(n))) {
+			L.RaiseError("%s: retries must be a whole number from 0 to %d, not %s", function, maxRetries, luavalue.Shown(v))
+		}
+		j.Retries = int(n)
+	}
+	engine.Charge(L, 1000)
+	engine.Check(L, s.Object.Schedule(j))
+	return engine.Return(L, lua.LString(j.Name))
+}
+
+// scheduleCancel is cancel(name): whether there was such a job.
+func scheduleCancel(L *lua.LState) int {
+	s := during(L, "schedule")
+	engine.Charge(L, 1000)
+	found, err := s.Object.Cancel(nameArg(L, 1, "schedule.cancel", "the name"))
+	engine.Check(L, err)
+	return engine.Return(L, lua.LBool(found))
+}
+
+// jobPayload gives the argument of a job's function: its payload, the answer to its request, or an empty table.
+func (s *Session) jobPayload(L *lua.LState) (lua.LValue, error) {
+	if s.Request.Call.Job.Answer {
+		var r outgoing.Response
+		if err := json.Unmarshal(s.Request.Call.Body, &r); err != nil {
+			return nil, err
+		}
+		r.Unseal(s.Settings.Outgoing.Secrets)
+		return answerTable(L, &r), nil
+	}
+	if len(s.Request.Call.Body) == 0 {
+		return L.CreateTable(0, 0), nil
+	}
+	return decode(L, s.Request.Call.Body)
+}
+
+// RunJob calls the function of the job that the call is.
+func (s *Session) RunJob(L *lua.LState) error {
+	j := s.Request.Call.Job
+	fn, ok := engine.Of(L).Globals.RawGetString(j.Run).(*lua.LFunction)
+	if !ok {
+		return errs.New(errs.Script, "", "The job %q cannot run: the script has no global function %s any more.", j.Name, textutil.Clip(j.Run, 64))
+	}
+	payload, err := s.jobPayload(L)
+	if err != nil {
+		return err
+	}
+	L.Push(fn)
+	L.Push(payload)
+	L.Push(s.NewCall(L))
+	L.Call(2, 0)
+	return nil
+}

@@ -1,0 +1,66 @@
+package stationlib
+
+import (
+	"strings"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/outgoing"
+)
+
+// envSecret is secret(name): a value that stands for a secret, or nil and why there is none. Scripts join it to texts
+// and give it to requests, and never see what it stands for.
+func envSecret(L *lua.LState) int {
+	name := engine.String(L, 1)
+	if of(L).Settings.Outgoing.Secrets[name] != "" {
+		return engine.Return(L, newSecret(L, outgoing.Text{{Secret: name}}))
+	}
+	return engine.Nothing(L, "env.secret", "the station has no secret '"+textutil.Clip(name, 64)+"': secrets does not list it, or it is not set")
+}
+
+// newSecret gives a value for texts that stand one behind the other.
+func newSecret(L *lua.LState, parts ...outgoing.Text) lua.LValue {
+	size := 0
+	for _, t := range parts {
+		size += t.Size()
+	}
+	engine.Charge(L, size/16)
+	engine.Reserve(L, size)
+	return &lua.LUserData{Value: outgoing.Join(parts...), Metatable: secretMeta}
+}
+
+var secretMeta *lua.LTable
+
+func init() { // newSecret needs it
+	secretMeta = luavalue.Protected(map[string]lua.LGFunction{
+		"__concat": func(L *lua.LState) int {
+			before, after := sentText(L, "..", "a value", L.Get(1)), sentText(L, "..", "a value", L.Get(2))
+			return engine.Return(L, newSecret(L, before, after))
+		},
+		"__tostring": func(L *lua.LState) int {
+			t, _ := luavalue.Secret(L.Get(1))
+			engine.Reserve(L, t.Size())
+			return engine.Return(L, lua.LString(t.String()))
+		},
+	})
+}
+
+// sentText is textOf for what leaves the station, and so may have secrets.
+func sentText(L *lua.LState, function, what string, v lua.LValue) outgoing.Text {
+	if t, ok := luavalue.Secret(v); ok {
+		return t
+	}
+	return outgoing.Plain(textOf(L, function, what, v))
+}
+
+// reveal gives the bytes that a text stands for, to compute with. No script may get them.
+func (s *Session) reveal(t outgoing.Text) string {
+	var b strings.Builder
+	for _, p := range t {
+		b.WriteString(p.Bytes + s.Settings.Outgoing.Secrets[p.Secret])
+	}
+	return b.String()
+}

@@ -1,0 +1,172 @@
+package stationlib
+
+import (
+	"strings"
+	"unicode/utf8"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// keyArg gives the first argument as a state key.
+func (s *Session) keyArg(L *lua.LState, function string) string {
+	key := nameArg(L, 1, function, "the key")
+	if len(key) > s.Limits.Key {
+		engine.Abort(L, errs.New(errs.Limit, "key_limit", "A state key of the script is longer than %d bytes.", s.Limits.Key))
+	}
+	if strings.HasPrefix(key, jobs.Reserved) {
+		L.RaiseError("%s: keys that begin with the byte 0 are the station's", function)
+	}
+	if key == "" || !utf8.ValidString(key) {
+		L.RaiseError("%s: the key must be UTF-8 text and not empty", function)
+	}
+	engine.Charge(L, 16)
+	return key
+}
+
+// maybeKey gives the first argument, and whether it can be a state key. Visitors may write any text into an address or a form:
+// no value has one that cannot.
+func (s *Session) maybeKey(L *lua.LState, function string) (key string, ok bool) {
+	key = nameArg(L, 1, function, "the key")
+	engine.Charge(L, 16)
+	return key, key != "" && len(key) <= s.Limits.Key && utf8.ValidString(key) && !strings.HasPrefix(key, jobs.Reserved)
+}
+
+// value gives a stored value as the script's own copy.
+func value(L *lua.LState, key string, data []byte) lua.LValue {
+	engine.Charge(L, len(data)/16)
+	v, err := luavalue.DecodeStored(L, data, func(n int) { engine.Take(L, n) })
+	if err != nil {
+		engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.state", err, "The value of the state key %q is no JSON.", textutil.Clip(key, 64)))
+	}
+	return v
+}
+
+// read gives the value of a key, LNil if there is none.
+func (s *Session) read(L *lua.LState, key string) lua.LValue {
+	if data, ok := s.Object.Get(key); ok {
+		return value(L, key, data)
+	}
+	return lua.LNil
+}
+
+// write stages a value; nil deletes the key.
+func (s *Session) write(L *lua.LState, key string, v lua.LValue, function string) {
+	if v == lua.LNil {
+		engine.Check(L, s.Object.Delete(key))
+		return
+	}
+	data := s.encode(L, v, s.Limits.Value, luavalue.ForState, function, "value")
+	if data == nil {
+		engine.Abort(L, errs.New(errs.Limit, "value_limit", "A state value of the script is longer than %d bytes.", s.Limits.Value))
+	}
+	engine.Check(L, s.Object.Set(key, data))
+}
+
+func stateGet(L *lua.LState) int {
+	s := during(L, "state")
+	key, ok := s.maybeKey(L, "state.get")
+	if !ok {
+		return engine.Return(L, L.Get(2))
+	}
+	v := s.read(L, key)
+	if v == lua.LNil {
+		v = L.Get(2)
+	}
+	return engine.Return(L, v)
+}
+
+func stateSet(L *lua.LState) int {
+	s := during(L, "state")
+	key := s.keyArg(L, "state.set")
+	if L.GetTop() < 2 {
+		L.RaiseError("state.set: the value is missing; nil deletes the key")
+	}
+	s.write(L, key, L.Get(2), "state.set")
+	return 0
+}
+
+func stateDelete(L *lua.LState) int {
+	s := during(L, "state")
+	if key, ok := s.maybeKey(L, "state.delete"); ok {
+		s.write(L, key, lua.LNil, "state.delete")
+	}
+	return 0
+}
+
+func stateIncr(L *lua.LState) int {
+	s := during(L, "state")
+	key := s.keyArg(L, "state.incr")
+	engine.RejectNil(L, 2, "number")
+	n := engine.OptFloat(L, 2, 1)
+	if v := s.read(L, key); v != lua.LNil {
+		before, ok := engine.Number(L, v)
+		if !ok {
+			L.RaiseError("state.incr: the value is a %s, not a number", luavalue.TypeName(v))
+		}
+		n += before
+	}
+	s.write(L, key, lua.LNumber(n), "state.incr")
+	return engine.Return(L, lua.LNumber(n))
+}
+
+func stateUpdate(L *lua.LState) int {
+	s := during(L, "state")
+	key, fn := s.keyArg(L, "state.update"), L.CheckFunction(2)
+	L.Push(fn)
+	L.Push(s.read(L, key))
+	L.Call(1, 1)
+	s.write(L, key, L.Get(-1), "state.update")
+	return 1
+}
+
+func stateAll(L *lua.LState) int {
+	s, t := during(L, "state"), L.CreateTable(0, 8)
+	L.Push(t) // where the account finds it
+	s.Object.Range("", "", false, func(key string, data []byte) bool {
+		engine.Charge(L, 16)
+		engine.Take(L, engine.KeyBytes+len(key))
+		t.RawSetString(key, value(L, key, data))
+		return true
+	})
+	return 1
+}
+
+func stateKeys(L *lua.LState) int {
+	s, prefix, t := during(L, "state"), engine.OptString(L, 1, ""), luavalue.NewArray(L, 0)
+	L.Push(t)
+	s.Object.Range(prefix, "", false, func(key string, _ []byte) bool {
+		engine.Charge(L, 16)
+		engine.Take(L, engine.ItemBytes+len(key))
+		t.Append(lua.LString(key))
+		return true
+	})
+	return 1
+}
+
+// stateList is list{prefix, limit, after, reverse}: rows, and the key to continue behind.
+func stateList(L *lua.LState) int {
+	s, q := during(L, "state"), L.OptTable(1, L.CreateTable(0, 0))
+	option := func(name string) string { return textOption(L, "state.list", name, q.RawGetString(name)) }
+	prefix, after := option("prefix"), option("after")
+	limit := limitOption(L, "state.list", q.RawGetString("limit"))
+	rows, last, next := luavalue.NewArray(L, limit), "", lua.LNil
+	L.Push(rows)
+	s.Object.Range(prefix, after, lua.LVAsBool(q.RawGetString("reverse")), func(key string, data []byte) bool {
+		engine.Charge(L, 16)
+		if rows.Len() == limit {
+			next = lua.LString(last)
+			return false
+		}
+		rows.Append(engine.Record(L, map[string]lua.LValue{"key": lua.LString(key), "value": value(L, key, data)}))
+		last = key
+		return true
+	})
+	L.Push(next)
+	return 2
+}

@@ -1,0 +1,167 @@
+package stationlib
+
+import (
+	"math"
+	"regexp"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+type functions = map[string]lua.LGFunction
+
+// Libraries gives the libraries. The one without a name has the global functions.
+func Libraries() []engine.Library {
+	return []engine.Library{
+		{Functions: functions{"fail": fail, "print": printLog, "require": require, "embed": embed, "route": route}},
+		{Name: "state", Functions: functions{
+			"get": stateGet, "set": stateSet, "delete": stateDelete, "all": stateAll,
+			"keys": stateKeys, "list": stateList, "incr": stateIncr, "update": stateUpdate,
+		}},
+		{Name: "log", Functions: logFunctions()},
+		{Name: "files", Functions: fileFunctions},
+		{Name: "objects", Functions: functions{"call": objectsCall, "list": objectsList, "exists": objectsExists}},
+		{Name: "json", Functions: functions{"encode": jsonEncode, "decode": jsonDecode, "array": jsonArray}, Values: map[string]lua.LValue{"null": luavalue.Null}},
+		{Name: "time", Functions: functions{
+			"now": timeNow, "iso": timeISO, "parse": timeParse, "format": timeFormat, "parts": timeParts, "from": timeFrom,
+		}},
+		{Name: "csv", Functions: functions{"parse": csvParse, "format": csvFormat}},
+		{Name: "crypto", Functions: cryptoFunctions()},
+		{Name: "html", Functions: functions{"escape": htmlEscape, "json": htmlJSON, "render": htmlRender, "url": htmlURL}},
+		{Name: "schedule", Functions: functions{"after": scheduleAfter, "at": scheduleAt, "cancel": scheduleCancel}},
+		{Name: "http", Functions: functions{"fetch": httpFetch, "send": httpSend}},
+		{Name: "mail", Functions: functions{"send": mailSend}},
+		{Name: "test", Functions: functions{"advance": testAdvance, "answer": testAnswer}},
+		{Name: "env", Functions: functions{"get": envGet, "secret": envSecret}},
+	}
+}
+
+// fail is fail(status, code, message): it ends the call with the script's own answer.
+func fail(L *lua.LState) int {
+	during(L, "fail")
+	status, code, message := engine.Float(L, 1), engine.String(L, 2), engine.String(L, 3)
+	if status != math.Trunc(status) || status < 400 || status > 599 {
+		L.ArgError(1, "status must be a whole number from 400 to 599")
+	}
+	if !snakeCase.MatchString(code) {
+		L.ArgError(2, "code must be snake_case: 1 to 64 of a-z, 0-9 and '_', beginning with a letter")
+	}
+	e := errs.New(errs.Refused, code, "%s", textutil.Clip(message, engine.MaxMessage))
+	e.Status = int(status)
+	engine.Abort(L, e)
+	return 0
+}
+
+var snakeCase = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
+
+// require is require(name): what the module returned, true where that was nothing. A module runs once in
+// a VM, when it is first asked for.
+func require(L *lua.LState) int {
+	s, vm := of(L), engine.Of(L)
+	given := engine.String(L, 1)
+	name, _ := compile.ModuleName(given)
+	module := s.Modules[name]
+	if module == nil {
+		L.RaiseError("require: no `require` of the script names the module '%s' in quotes", textutil.Clip(given, 64))
+	}
+	if s.loaded == nil {
+		s.loaded = L.CreateTable(0, 4)
+		vm.Kept = append(vm.Kept, s.loaded)
+	}
+	v := s.loaded.RawGetString(name)
+	if v == lua.LFalse {
+		L.RaiseError("require: the module '%s' requires itself", name)
+	}
+	if v == lua.LNil {
+		s.loaded.RawSetString(name, lua.LFalse)
+		defer func() {
+			if s.loaded.RawGetString(name) == lua.LFalse { // it raised: another try begins anew
+				s.loaded.RawSetString(name, lua.LNil)
+			}
+		}()
+		fn := L.NewFunctionFromProto(module)
+		fn.Env = vm.State.Env
+		L.Push(fn)
+		L.Push(lua.LString(name))
+		s.collectRedact(L)
+		L.Call(1, 1)
+		s.collectRedact(L)
+		if v = L.Get(-1); !lua.LVAsBool(v) {
+			v = lua.LTrue
+		}
+		s.loaded.RawSetString(name, v)
+	}
+	return engine.Return(L, v)
+}
+
+// collectRedact calls CollectRedact while the script loads, and ends the load if that fails.
+func (s *Session) collectRedact(L *lua.LState) {
+	if s.CollectRedact != nil {
+		engine.Check(L, s.CollectRedact())
+	}
+}
+
+// embed is embed(name): the text of a file. The compiler has put the name there by which the text is known.
+func embed(L *lua.LState) int {
+	name := engine.String(L, 1)
+	text := of(L).Texts[name]
+	if text == nil {
+		L.RaiseError("embed: no `embed` of the script names the file '%s' in quotes", textutil.Clip(name, 64))
+	}
+	return engine.Return(L, text)
+}
+
+// jsonEncode gives the text of a value; a value that is no JSON raises.
+func jsonEncode(L *lua.LState) int { return engine.Return(L, lua.LString(jsonText(L, "json.encode"))) }
+
+// jsonText gives the first argument of a function as JSON.
+func jsonText(L *lua.LState, function string) string {
+	s := of(L)
+	b := s.encode(L, L.CheckAny(1), s.Limits.Memory/2, luavalue.ForOthers, function, "value")
+	if b == nil {
+		engine.Abort(L, errs.New(errs.Limit, "memory_limit", "The script makes a JSON text of more than %d bytes.", s.Limits.Memory/2))
+	}
+	s.Encoder.Trim()
+	engine.Reserve(L, len(b))
+	return string(b)
+}
+
+// jsonDecode gives a value, or nil and what is wrong with the text.
+func jsonDecode(L *lua.LState) int {
+	text := engine.String(L, 1)
+	engine.Reserve(L, len(text))
+	engine.Charge(L, len(text)/16)
+	v, err := luavalue.DecodeUnique(L, []byte(text), func(n int) { engine.Take(L, n) })
+	if err != nil {
+		return engine.Nothing(L, "json.decode", err.Error())
+	}
+	return engine.Return(L, v)
+}
+
+// jsonArray marks a table, or a new one, as an array.
+func jsonArray(L *lua.LState) int {
+	if L.GetTop() == 0 {
+		engine.Reserve(L, engine.TableBytes)
+		return engine.Return(L, luavalue.NewArray(L, 0))
+	}
+	t := engine.Writable(L)
+	if t.Metatable != lua.LNil && !luavalue.IsArray(t) {
+		L.RaiseError("json.array: the table has a metatable")
+	}
+	t.Metatable = luavalue.ArrayMark
+	L.SetTop(1)
+	return 1
+}
+
+func envGet(L *lua.LState) int {
+	name := engine.String(L, 1)
+	if v, ok := of(L).Settings.Env[name]; ok {
+		return engine.Return(L, lua.LString(v))
+	}
+	return engine.Nothing(L, "env.get", "the station gives its scripts no variable '"+textutil.Clip(name, 64)+"': env does not list it, or it is not set")
+}

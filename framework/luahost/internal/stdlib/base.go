@@ -1,0 +1,191 @@
+// Package stdlib has the standard library of Lua 5.1, as far as scripts get it, and utf8 of Lua 5.4. The functions of
+// gopher-lua charge for nothing, and differ from Lua's in many details (DESIGN.md of luahost).
+package stdlib
+
+import (
+	"math"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+)
+
+type functions = map[string]lua.LGFunction
+
+// Libraries gives the libraries. The one without a name has the global functions.
+func Libraries() []engine.Library {
+	base := engine.Original(lua.OpenBase)
+	return []engine.Library{
+		{Functions: functions{
+			"assert": baseAssert, "error": baseError, "getmetatable": getMetatable, "ipairs": ipairs, "next": next, "pairs": pairs,
+			"pcall": pcall, "rawequal": base["rawequal"], "rawget": base["rawget"], "rawset": rawSet, "select": baseSelect, "setmetatable": setMetatable,
+			"tonumber": toNumber, "tostring": toString, "type": base["type"], "unpack": unpack, "xpcall": xpcall,
+		}, Values: map[string]lua.LValue{"_VERSION": lua.LString("Lua 5.1")}},
+		{Name: "string", Functions: functions{
+			"byte": stringByte, "char": stringChar, "find": stringFind, "format": stringFormat, "gfind": stringGmatch,
+			"gmatch": stringGmatch, "gsub": stringGsub, "len": stringLen, "lower": stringLower, "match": stringMatch, "rep": stringRep,
+			"reverse": stringReverse, "sub": stringSub, "upper": stringUpper,
+		}},
+		{Name: "table", Functions: functions{
+			"concat": tableConcat, "getn": tableLength, "insert": tableInsert, "maxn": tableMaxn, "remove": tableRemove, "sort": tableSort,
+		}},
+		{Name: "math", Functions: mathFunctions(), Values: map[string]lua.LValue{"huge": lua.LNumber(math.Inf(1)), "pi": lua.LNumber(math.Pi)}},
+		{Name: "utf8", Functions: utf8Functions(), Values: map[string]lua.LValue{"charpattern": lua.LString(charPattern)}},
+		{Name: "coroutine", Functions: engine.Coroutines()},
+	}
+}
+
+func pcall(L *lua.LState) int {
+	if fn := L.CheckAny(1); fn.Type() != lua.LTFunction && L.GetMetaField(fn, "__call").Type() != lua.LTFunction {
+		return engine.Return(L, lua.LFalse, lua.LString("attempt to call a "+fn.Type().String()+" value"))
+	}
+	if object, ok := engine.Protected(L, L.GetTop()-1); !ok {
+		L.SetTop(0)
+		return engine.Return(L, lua.LFalse, object)
+	}
+	L.Insert(lua.LTrue, 1)
+	return L.GetTop()
+}
+
+// xpcall runs its handler after unwinding: scripts have no debug library that could tell the difference.
+func xpcall(L *lua.LState) int {
+	fn, handler := L.CheckFunction(1), L.CheckFunction(2)
+	L.SetTop(0)
+	L.Push(fn)
+	object, ok := engine.Protected(L, 0)
+	if !ok {
+		L.SetTop(0)
+		L.Push(handler)
+		L.Push(object)
+		if object, handled := engine.Protected(L, 1); !handled {
+			L.SetTop(0)
+			L.Push(object)
+		}
+	}
+	L.Insert(lua.LBool(ok), 1)
+	return L.GetTop()
+}
+
+// baseError is error(message, level). The library's own puts the line of level 1 in front also for level 2.
+func baseError(L *lua.LState) int {
+	v, level := L.CheckAny(1), engine.OptInt(L, 2, 1)
+	if lua.LVCanConvToString(v) && level > 0 {
+		s := luavalue.Text(v)
+		engine.Reserve(L, len(s))
+		v = lua.LString(engine.Place(L, level) + s)
+	}
+	engine.Raise(L, v)
+	return 0
+}
+
+func getMetatable(L *lua.LState) int {
+	v := L.CheckAny(1)
+	if t, ok := v.(*lua.LTable); ok && luavalue.IsArray(t) {
+		return engine.Return(L, lua.LNil)
+	}
+	return engine.Return(L, L.GetMetatable(v))
+}
+
+// setMetatable takes tables only: that of another type would hold for all its values.
+func setMetatable(L *lua.LState) int {
+	t := L.CheckTable(1)
+	L.CheckTypes(2, lua.LTNil, lua.LTTable)
+	if m, ok := t.Metatable.(*lua.LTable); ok && !luavalue.IsArray(t) && m.RawGetString("__metatable") != lua.LNil {
+		L.RaiseError("cannot change a protected metatable")
+	}
+	t.Metatable = L.Get(2)
+	L.SetTop(1)
+	return 1
+}
+
+func rawSet(L *lua.LState) int {
+	t, key, v := engine.Writable(L), L.CheckAny(2), L.CheckAny(3)
+	engine.AddKey(L, t, key)
+	L.RawSet(t, key, v)
+	L.SetTop(1)
+	return 1
+}
+
+// toNumber is tonumber(v, base). With another base than 10 a number is read by its digits.
+func toNumber(L *lua.LState) int {
+	v, base := L.CheckAny(1), engine.OptInt(L, 2, 10)
+	f, ok := 0.0, false
+	switch {
+	case base == 10:
+		f, ok = engine.Number(L, v)
+	case base < 2 || base > 36:
+		L.ArgError(2, "base out of range")
+	default:
+		f, ok = luavalue.ParseNumber(engine.String(L, 1), base)
+	}
+	if !ok {
+		return engine.Return(L, lua.LNil)
+	}
+	return engine.Return(L, lua.LNumber(f))
+}
+
+func toString(L *lua.LState) int { return engine.Return(L, TextOf(L, L.CheckAny(1))) }
+
+// TextOf gives the text of any value, or what its __tostring returns.
+func TextOf(L *lua.LState, v lua.LValue) lua.LValue {
+	if n, ok := v.(lua.LNumber); ok {
+		return lua.LString(luavalue.NumberText(float64(n)))
+	}
+	return L.ToStringMeta(v)
+}
+
+// baseAssert is assert, whose message may be a number.
+func baseAssert(L *lua.LState) int {
+	if !lua.LVAsBool(L.Get(1)) {
+		L.RaiseError("%s", engine.OptString(L, 2, "assertion failed!"))
+	}
+	return L.GetTop()
+}
+
+// baseSelect is select(n, ...): the arguments from the nth on, or for "#" their number.
+func baseSelect(L *lua.LState) int {
+	last := L.GetTop() - 1
+	if L.Get(1) == lua.LString("#") {
+		return engine.Return(L, lua.LNumber(last))
+	}
+	n := engine.Int(L, 1)
+	if n < 0 {
+		n += last + 1
+	}
+	if n < 1 {
+		L.ArgError(1, "index out of range")
+	}
+	return max(last+1-n, 0)
+}
+
+func next(L *lua.LState) int {
+	key, v := engine.Next(L, L.CheckTable(1), L.Get(2))
+	if key == lua.LNil {
+		return engine.Return(L, key)
+	}
+	return engine.Return(L, key, v)
+}
+
+// The iterators of pairs and ipairs, which all VMs share.
+var (
+	nextFunction   = &lua.LFunction{IsG: true, GFunction: next}
+	ipairsFunction = &lua.LFunction{IsG: true, GFunction: func(L *lua.LState) int {
+		i := engine.Int(L, 2) + 1
+		v := L.CheckTable(1).RawGet(lua.LNumber(i))
+		if v == lua.LNil {
+			return 0
+		}
+		return engine.Return(L, lua.LNumber(i), v)
+	}}
+)
+
+func pairs(L *lua.LState) int {
+	t := L.CheckTable(1)
+	return engine.Return(L, nextFunction, t, lua.LNil)
+}
+
+func ipairs(L *lua.LState) int {
+	t := L.CheckTable(1)
+	return engine.Return(L, ipairsFunction, t, lua.LNumber(0))
+}

@@ -1,0 +1,112 @@
+package stdlib
+
+import (
+	"math"
+	"math/rand/v2"
+
+	lua "github.com/yuin/gopher-lua"
+
+	"github.com/dbbasic/station/framework/luahost/internal/engine"
+	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+)
+
+// mathFunctions are those of the library, but for texts, which it reads as Go does, and random numbers.
+func mathFunctions() functions {
+	all := engine.Original(lua.OpenMath)
+	for name, fn := range all {
+		all[name] = func(L *lua.LState) int {
+			engine.Charge(L, L.GetTop()/8)
+			for i := range L.GetTop() {
+				if L.Get(i+1).Type() == lua.LTString {
+					L.Replace(i+1, lua.LNumber(engine.Float(L, i+1)))
+				}
+			}
+			return fn(L)
+		}
+	}
+	all["mod"], all["random"], all["randomseed"] = all["fmod"], mathRandom, mathRandomSeed
+	return all
+}
+
+// mathRandom draws from the process's source, or, after math.randomseed and
+// until the call ends, from one of the VM's own.
+func mathRandom(L *lua.LState) int {
+	vm := engine.Of(L)
+	float, intn := rand.Float64, rand.Int64N
+	if vm.Random != nil {
+		float, intn = vm.Random.Float64, vm.Random.Int64N
+	}
+	if L.GetTop() == 0 {
+		return engine.Return(L, lua.LNumber(float()))
+	}
+	low, high := int64(1), int64(engine.Float(L, 1))
+	if L.GetTop() > 1 {
+		low, high = high, int64(engine.Float(L, 2))
+	}
+	if low > high || high-low < 0 || high-low >= luavalue.MaxWhole {
+		L.ArgError(L.GetTop(), "interval is empty or too large")
+	}
+	return engine.Return(L, lua.LNumber(low+intn(high-low+1)))
+}
+
+func mathRandomSeed(L *lua.LState) int {
+	engine.Of(L).Random = rand.New(rand.NewPCG(uint64(int64(engine.Float(L, 1))), 0))
+	return 0
+}
+
+// Arithmetic are the metamethods of texts: the library asks for them before it reads a text as a number itself.
+// It would charge nothing for one of megabytes, and read others than tonumber does.
+func Arithmetic() map[string]lua.LGFunction {
+	return functions{
+		"__unm": negate,
+		"__add": operation("add", func(a, b float64) float64 { return a + b }),
+		"__sub": operation("sub", func(a, b float64) float64 { return a - b }),
+		"__mul": operation("mul", func(a, b float64) float64 { return a * b }),
+		"__div": operation("div", func(a, b float64) float64 { return a / b }),
+		"__mod": operation("mod", modulo),
+		"__pow": operation("pow", math.Pow),
+	}
+}
+
+// operation is `a OP b` where the first that has a metamethod is a text.
+func operation(event string, of func(a, b float64) float64) lua.LGFunction {
+	return func(L *lua.LState) int {
+		a, b := L.Get(1), L.Get(2)
+		for _, v := range [...]lua.LValue{a, b} {
+			if v.Type() == lua.LTString {
+				continue
+			}
+			if fn, ok := L.GetMetaField(v, "__"+event).(*lua.LFunction); ok {
+				L.Push(fn)
+				L.Push(a)
+				L.Push(b)
+				L.Call(2, 1)
+				return 1
+			}
+		}
+		x, isNumber := engine.Number(L, a)
+		y, both := engine.Number(L, b)
+		if !isNumber || !both {
+			L.RaiseError("cannot perform %s operation between %s and %s", event, a.Type(), b.Type())
+		}
+		return engine.Return(L, lua.LNumber(of(x, y)))
+	}
+}
+
+// negate is `-s`.
+func negate(L *lua.LState) int {
+	n, ok := engine.Number(L, L.Get(1))
+	if !ok {
+		L.RaiseError("__unm undefined")
+	}
+	return engine.Return(L, lua.LNumber(-n))
+}
+
+// modulo is Lua's: the result has the sign of b.
+func modulo(a, b float64) float64 {
+	m := math.Mod(a, b)
+	if b > 0 && m < 0 || b < 0 && m > 0 {
+		m += b
+	}
+	return m
+}

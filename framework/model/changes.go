@@ -1,0 +1,97 @@
+package model
+
+import (
+	"strings"
+
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// FileChange is a file that an operator puts into an object, or deletes.
+type FileChange struct {
+	Object    id.Object
+	Name      string // see storage.CheckFileName; a file of that name is replaced
+	Type      string // media type, see storage.CheckMediaType; or empty
+	IfMatch   string // hash of the file that is replaced or deleted, Any for whichever that is; empty: there need be none to replace
+	IfAbsent  bool   // only where there is no file of that name
+	RequestID string // for the log; empty: a new one
+}
+
+// FolderChange is a folder of files that an operator puts into an object.
+type FolderChange struct {
+	Object    id.Object
+	Folder    string // with a slash at its end: the names of its files begin so
+	IfAbsent  bool   // only if there is no such file
+	RequestID string // for the log; empty: a new one
+}
+
+// Any stands for the hash of any file or value.
+const Any = "*"
+
+// StateQuery selects keys of an object's state, in the order of their bytes.
+type StateQuery struct {
+	Object    id.Object
+	Prefix    string // only keys that begin with it
+	After     string // the Key of the last row of the page before; empty means from the first
+	Limit     int    // rows; 0 means all
+	Reverse   bool   // the last key comes first
+	Delimiter string // keys that have it behind Prefix are counted in groups; empty means none are
+}
+
+// Group gives the group in which a key is counted; empty if it is in none.
+func (q *StateQuery) Group(key string) string {
+	rest, in := strings.CutPrefix(key, q.Prefix)
+	if i := strings.Index(rest, q.Delimiter); in && i >= 0 && q.Delimiter != "" {
+		return key[:len(q.Prefix)+i+len(q.Delimiter)]
+	}
+	return ""
+}
+
+// StateRow is a key, or a group of keys.
+type StateRow struct {
+	Key   string // what all keys of a group begin with: Prefix and what follows it up to the first Delimiter
+	Value []byte // one JSON value; of a key alone
+	Count int    // of the keys in a group; 0 for a key
+}
+
+// StateChange is a value that an operator gives a key of an object's state, or the end of a key.
+type StateChange struct {
+	Object    id.Object
+	Key       string
+	Value     []byte // one JSON value, stored as a script would store it; of no meaning for a key that is deleted
+	IfMatch   string // hash of the value that is replaced or deleted, Any for whichever that is; empty: there need be none to replace
+	IfAbsent  bool   // only if there is no such key
+	RequestID string // for the log; empty: a new one
+}
+
+// Publication is a source that an object shall run.
+type Publication struct {
+	Object  id.Object // one that does not exist is made
+	Path    string    // of the script of a new object, below the scripts folder; empty: ID.lua
+	Text    []byte
+	Files   map[string]string // texts that it embeds from its own folder, by their names there; others stay as they are
+	IfMatch string            // hash of the newest version, of which Text is a change; empty: of whatever that is
+	Author  string            // up to MaxAuthor bytes of UTF-8; empty where unknown
+	Message string            // up to MaxMessage bytes of UTF-8: what was changed, and why
+}
+
+// The most bytes of what a version says of itself.
+const (
+	MaxAuthor  = 256
+	MaxMessage = 4096
+)
+
+// Published is the version that an object now runs.
+type Published struct {
+	Version uint64
+	Hash    string // SHA-256 of the text, 64 hex digits
+	Minted  bool   // it is new; else the newest version had this text already
+}
+
+// Imported is what an import has made. Modules are named by their paths below the scripts folder.
+type Imported struct {
+	Published
+	Added     []string // modules that the station lacked, and now has
+	Different []string // modules of the station, which are not the same in the archive
+	Jobs      int      // that wait until people resume them
+	Schedules int      // the same
+}

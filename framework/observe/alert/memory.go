@@ -1,0 +1,147 @@
+package alert
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/health"
+)
+
+const (
+	// lasting is how long something must be bad without a pause until people hear of it.
+	lasting = time.Minute
+	// calm is how long it must be well until it counts as over.
+	calm = 10 * time.Minute
+	// between is the time between two messages about what turns bad, until all is well again.
+	between = 15 * time.Minute
+)
+
+// Memory is what is bad, and what people know of it. It is never changed.
+type Memory struct {
+	Judged   time.Time          `json:"judged"`           // when somebody looked last; the Memory in which it is latest counts
+	Alarmed  time.Time          `json:"alarmed,omitzero"` // when people heard last that something is bad; zero if they think that all is well
+	Troubles map[string]trouble `json:"troubles"`         // by kind and subject
+}
+
+type trouble struct {
+	Since time.Time `json:"since"`
+	Seen  time.Time `json:"seen"` // last
+	Told  bool      `json:"told"`
+}
+
+// message is what people get.
+type message struct {
+	title, text string
+	about       []string // keys of Memory.Troubles; none if all is well again
+}
+
+func keyOf(r *model.Reason) string { return string(r.Kind) + " " + health.Subject(r) }
+
+// judge gives what is known at a time when all is like that, and what people should hear, if anything.
+func (m Memory) judge(now time.Time, s *model.Summary) (next Memory, news *message) {
+	next = Memory{Judged: now, Alarmed: m.Alarmed, Troubles: map[string]trouble{}}
+	if !now.After(m.Judged) { // a station whose clock is ahead has looked before
+		next.Judged = m.Judged.Add(time.Nanosecond)
+	}
+	blind := now.Sub(m.Judged) > takeover // nobody has looked for a while, so that nothing is known to have lasted
+	var fresh, rest []model.Reason
+	for _, r := range s.Reasons {
+		if r.Grade != model.Bad {
+			rest = append(rest, r)
+			continue
+		}
+		t, known := m.Troubles[keyOf(&r)]
+		if !known || blind && !t.Told {
+			t.Since = now
+		}
+		t.Seen = now
+		t.Told = t.Told || s.Others > 0 && m.toldOf(r.Kind) // which ones are listed changes all the time
+		next.Troubles[keyOf(&r)] = t
+		if !t.Told && now.Sub(t.Since) >= lasting {
+			fresh = append(fresh, r)
+		}
+	}
+	for key, t := range m.Troubles {
+		if _, bad := next.Troubles[key]; bad || !t.Told {
+			continue
+		}
+		if blind {
+			t.Seen = now
+		}
+		if now.Sub(t.Seen) < calm {
+			next.Troubles[key] = t
+		}
+	}
+	switch {
+	case len(fresh) > 0 && (m.Alarmed.IsZero() || now.Sub(m.Alarmed) >= between):
+		news = &message{title: health.Sentence(fresh), text: list(fresh, s.Others) + "\nYou hear again when all of this is well, or when something else turns bad."}
+		if len(fresh) == len(s.Reasons) {
+			news.title = s.Sentence // which counts the others, too
+		}
+		for i := range fresh {
+			news.about = append(news.about, keyOf(&fresh[i]))
+		}
+	case !m.Alarmed.IsZero() && len(next.Troubles) == 0:
+		news = &message{title: "What was bad is well again."}
+		if len(rest) > 0 {
+			news.text = "Look at this some time:\n" + list(rest, 0)
+		}
+	}
+	return next, news
+}
+
+// after gives what is known once people have got a message.
+func (m Memory) after(news *message, now time.Time) Memory {
+	m.Troubles = maps.Clone(m.Troubles)
+	for _, key := range news.about {
+		t := m.Troubles[key]
+		t.Told = true
+		m.Troubles[key] = t
+	}
+	if m.Alarmed = now; len(news.about) == 0 {
+		m.Alarmed = time.Time{}
+	}
+	return m
+}
+
+// toldSame reports whether people have heard the same.
+func (m Memory) toldSame(other Memory) bool {
+	return m.Alarmed.Equal(other.Alarmed) && maps.Equal(m.told(), other.told())
+}
+
+// toldOf reports whether people have heard of something of that kind that is not over.
+func (m Memory) toldOf(kind model.ReasonKind) bool {
+	for key, t := range m.Troubles {
+		if t.Told && strings.HasPrefix(key, string(kind)+" ") {
+			return true
+		}
+	}
+	return false
+}
+
+func (m Memory) told() map[string]bool {
+	all := map[string]bool{}
+	for key, t := range m.Troubles {
+		if t.Told {
+			all[key] = true
+		}
+	}
+	return all
+}
+
+// mostListed is how many reasons a message has.
+const mostListed = 10
+
+func list(reasons []model.Reason, others int) string {
+	var b strings.Builder
+	for i := range reasons[:min(len(reasons), mostListed)] {
+		fmt.Fprintf(&b, "- %s\n", reasons[i].Text())
+	}
+	if more := len(reasons) + others - mostListed; more > 0 {
+		fmt.Fprintf(&b, "- and %d more: run \"station health\"\n", more)
+	}
+	return b.String()
+}

@@ -1,0 +1,68 @@
+// Package health says how a station is: whether it has what it needs, what it counts, and how busy its machine is.
+package health
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+// Of says whether a station has what it needs, from how its plugins are. That the storage takes changes
+// is what it says itself: it knows of a full disk from its own work. registry is the health of the cluster.
+func Of(list []pluginhost.Status, registry plugin.Health) model.Health {
+	var plugins, store []string
+	for i := range list {
+		p := &list[i]
+		if p.Healthy() {
+			continue
+		}
+		if p.Spec.Kind == plugin.Cluster {
+			registry = plugin.Health{Problem: unwell(p)}
+			continue
+		}
+		plugins = append(plugins, unwell(p))
+		if p.Spec.Kind == plugin.Storage {
+			store = append(store, "It takes no changes while its plugin is "+state(p)+".")
+		}
+	}
+	health := model.Health{Checks: []model.Check{
+		{Name: model.CheckPlugins, Problem: strings.Join(plugins, " ")},
+		{Name: model.CheckStorage, Problem: strings.Join(store, " ")},
+		{Name: model.CheckRegistry, Minor: true}, // or a load balancer would drop all stations when their leader dies
+	}}
+	if !registry.OK {
+		health.Checks[2].Problem = Ended(registry.Problem)
+	}
+	return health
+}
+
+// unwell says of a plugin what is wrong with it, and how often that has been so.
+func unwell(p *pluginhost.Status) string {
+	times := ""
+	switch p.Restarts {
+	case 0:
+	case 1:
+		times = " (it was started again once)"
+	default:
+		times = fmt.Sprintf(" (it was started again %d times)", p.Restarts)
+	}
+	return fmt.Sprintf("The %s plugin %q is %s%s: %s", p.Spec.Kind, p.Spec.Name, state(p), times, Ended(p.Problem))
+}
+
+func state(p *pluginhost.Status) string {
+	if p.PID == 0 {
+		return "down"
+	}
+	return "not well"
+}
+
+// Ended ends a text that may have no end.
+func Ended(s string) string {
+	if s == "" || strings.ContainsAny(s[len(s)-1:], ".!?") {
+		return s
+	}
+	return s + "."
+}

@@ -1,0 +1,67 @@
+package health
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"strconv"
+
+	"github.com/shirou/gopsutil/v4/process"
+
+	"github.com/dbbasic/station/framework/observe/metrics"
+	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+// Measure shows what the plugins report, and what the system knows of the station's processes. A plugin
+// that does not answer in two seconds is shown as down.
+func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger, page *metrics.Page) {
+	showProcess(ctx, page, "kernel", os.Getpid(), plugin.ReadRuntime())
+	named := map[string]int{}
+	for i := range reports {
+		r := &reports[i]
+		s, kind := &r.Status, string(r.Status.Spec.Kind)
+		name, process := s.Spec.Name, kind+"/"+s.Spec.Name
+		if named[process]++; named[process] > 1 { // two transports of one name are two series
+			count := "#" + strconv.Itoa(named[process])
+			name, process = name+count, process+count
+		}
+		up := 0.0
+		if s.Healthy() && r.Err == nil {
+			up = 1
+		}
+		if r.Err != nil {
+			log.Debug("a plugin reports no figures", "kind", kind, "plugin", name, "error", r.Err)
+		}
+		page.Gauge("station_plugin_up", "Whether a plugin is well and has answered.", up, "kind", kind, "plugin", name)
+		page.Counter("station_plugin_restarts_total", "How often a plugin was started again, in vain too.", float64(s.Restarts), "kind", kind, "plugin", name)
+		for j := range r.Figures {
+			page.Figure("station_"+kind+"_"+r.Figures[j].Name, &r.Figures[j], "plugin", name)
+		}
+		if s.PID != 0 {
+			showProcess(ctx, page, process, s.PID, r.Runtime)
+		}
+	}
+}
+
+// showProcess asks the system for a process. What it does not tell, or of one that has just ended, is left
+// out: the figures of the others count.
+func showProcess(ctx context.Context, page *metrics.Page, name string, pid int, r plugin.Runtime) {
+	p := process.Process{Pid: int32(pid)}
+	if t, err := p.TimesWithContext(ctx); err == nil {
+		page.Counter("station_process_cpu_seconds_total", "Processor time of a process of the station.", t.User+t.System, "process", name)
+	}
+	if m, err := p.MemoryInfoWithContext(ctx); err == nil {
+		page.Gauge("station_process_resident_memory_bytes", "Bytes of memory that a process has.", float64(m.RSS), "process", name)
+	}
+	if n, err := p.NumFDsWithContext(ctx); err == nil {
+		page.Gauge("station_process_open_fds", "Descriptors that a process has open.", float64(n), "process", name)
+	}
+	if r == (plugin.Runtime{}) {
+		return // it has not answered, or is no Go program
+	}
+	page.Gauge("station_process_goroutines", "Goroutines of a process.", float64(r.Goroutines), "process", name)
+	page.Gauge("station_process_heap_bytes", "Bytes of objects on the heap of a process.", float64(r.Heap), "process", name)
+	page.Gauge("station_process_go_memory_bytes", "Bytes that Go has of the system in a process.", float64(r.Memory), "process", name)
+	page.Counter("station_process_gc_cycles_total", "Rounds of the garbage collector in a process.", float64(r.Collections), "process", name)
+}

@@ -1,0 +1,130 @@
+package health
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Reasons says what a station lacks.
+func Reasons(h model.Health) (all []model.Reason) {
+	kinds := map[string]model.ReasonKind{
+		model.CheckPlugins: model.ReasonPlugin, model.CheckStorage: model.ReasonPlugin, model.CheckRegistry: model.ReasonCluster, model.CheckCopies: model.ReasonCopies,
+	}
+	for _, c := range h.Checks {
+		if c.Problem == "" || c.Name == model.CheckStorage { // its plugin is not well then
+			continue
+		}
+		r := model.Reason{Kind: kinds[c.Name], Grade: model.Bad, Problem: c.Problem}
+		if c.Minor || c.Name == model.CheckCopies {
+			r.Grade = model.Warning
+		}
+		all = append(all, r)
+	}
+	return all
+}
+
+// A disk is almost full if less than a part of it is free, and less than some bytes: a twentieth of a large one is much.
+const (
+	lowPart, lowBytes         = 10, 20 << 30
+	veryLowPart, veryLowBytes = 20, 5 << 30
+)
+
+// DiskReasons says whether the disk of the data folder is almost full. err is why nobody knows.
+func DiskReasons(d model.Disk, err error) []model.Reason {
+	r := model.Reason{Kind: model.ReasonDisk, Grade: model.Warning}
+	switch {
+	case err != nil:
+		r.Problem = err.Error()
+		return []model.Reason{r}
+	case d.Free >= lowBytes || d.Free >= d.Total/lowPart:
+		return nil
+	case d.Free < veryLowBytes && d.Free < d.Total/veryLowPart:
+		r.Grade = model.Bad
+	}
+	r.Problem = fmt.Sprintf("The disk of the data folder has %d MiB left, of %d. If it is full, the station saves nothing and calls fail. Make room: "+
+		"\"station ls -l\" says what objects take, and log_retention removes old log entries.", d.Free>>20, d.Total>>20)
+	return []model.Reason{r}
+}
+
+// busyTime is how long the processors must be busy until people hear of it.
+const busyTime = time.Minute
+
+// BusyReasons says whether the processors of the machine are busy for long. since is zero if they are not busy.
+func BusyReasons(since time.Time) []model.Reason {
+	if since.IsZero() || time.Since(since) < busyTime {
+		return nil
+	}
+	return []model.Reason{{
+		Kind: model.ReasonProcessors, Grade: model.Warning, Since: since,
+		Problem: fmt.Sprintf("The processors of the machine have been busy for %s, so calls take longer.", Duration(time.Since(since))),
+		Advice:  `"station top --sort busy" says which objects are called most.`,
+	}}
+}
+
+// Duration writes how long something lasts as people say it.
+func Duration(d time.Duration) string {
+	n, unit := d/time.Second, "second"
+	switch {
+	case d >= 2*time.Hour:
+		n, unit = d/time.Hour, "hour"
+	case d >= time.Minute:
+		n, unit = d/time.Minute, "minute"
+	}
+	if n == 1 {
+		return "1 " + unit
+	}
+	return fmt.Sprintf("%d %ss", n, unit)
+}
+
+// EarlierReason says when calls of an object failed that does not fail now.
+func EarlierReason(object id.Object, count uint64, first, last, now time.Time) model.Reason {
+	failed := fmt.Sprintf("A call or job of %s failed", object)
+	if count > 1 {
+		failed = fmt.Sprintf("%d calls and jobs of %s failed", count, object)
+	}
+	return model.Reason{
+		Kind: model.ReasonEarlier, Grade: model.Warning, Object: object, Since: first, Weight: count,
+		Problem: fmt.Sprintf("%s %s.", failed, span(count, first, last, now)), Advice: ErrorsAdvice(object),
+	}
+}
+
+// ErrorsAdvice says how to learn why calls of an object failed.
+func ErrorsAdvice(object id.Object) string {
+	return fmt.Sprintf("\"station logs %s --level error\" says why.", object)
+}
+
+// MailReason says when the station refused mails of an object, and why the last one.
+func MailReason(object id.Object, count uint64, first, last, now time.Time, why string) model.Reason {
+	failed := fmt.Sprintf("A mail of %s was not sent", object)
+	if count > 1 {
+		failed = fmt.Sprintf("%d mails of %s were not sent", count, object)
+	}
+	return model.Reason{
+		Kind: model.ReasonMails, Grade: model.Warning, Object: object, Since: first, Weight: count,
+		Problem: fmt.Sprintf("%s %s: %s", failed, span(count, first, last, now), Ended(why)),
+	}
+}
+
+// span says when something happened so many times, by the clock of the station.
+func span(count uint64, first, last, now time.Time) string {
+	at := day(last, now) + last.Format(" at 15:04 MST")
+	if count == 1 {
+		return at
+	}
+	return fmt.Sprintf("since %s%s, the last one %s", day(first, now), first.Format(" at 15:04"), at)
+}
+
+// day names the day of a time as people do.
+func day(t, now time.Time) string {
+	switch date := t.Format(time.DateOnly); date {
+	case now.Format(time.DateOnly):
+		return "today"
+	case now.AddDate(0, 0, -1).Format(time.DateOnly):
+		return "yesterday"
+	default:
+		return t.Format("2 January")
+	}
+}

@@ -1,0 +1,125 @@
+package health
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// TestSentence: the sentence begins with what is worst, and counts what is the same.
+func TestSentence(t *testing.T) {
+	about := func(kind model.ReasonKind, grade model.Grade, object id.Object, station id.Station) model.Reason {
+		return model.Reason{Kind: kind, Grade: grade, Object: object, Station: station}
+	}
+	shop, news := about(model.ReasonErrors, model.Bad, "shop", "s1"), about(model.ReasonErrors, model.Warning, "news", "s1")
+	disk, gone := about(model.ReasonDisk, model.Warning, "", "s1"), about(model.ReasonStation, model.Bad, "", "s2")
+	for _, c := range []struct {
+		reasons []model.Reason
+		grade   model.Grade
+		want    string
+	}{
+		{nil, model.Well, "All is well."},
+		{[]model.Reason{disk}, model.Warning, "The disk of s1 is almost full."},
+		{[]model.Reason{disk, news, gone, shop}, model.Bad, "The station s2 does not answer, 2 objects have errors and the disk of s1 is almost full."},
+		{[]model.Reason{shop, about(model.ReasonErrors, model.Warning, "shop", "s2")}, model.Bad, "The object shop has errors."}, // it has moved
+		{[]model.Reason{about(model.ReasonEarlier, model.Warning, "news", "s2"), news}, model.Warning, "The object news has errors."},
+		{
+			[]model.Reason{disk, shop, gone, about(model.ReasonJobs, model.Bad, "shop", "s1")}, model.Bad,
+			"The station s2 does not answer, the object shop has errors, a job of shop has failed for good and more is wrong.",
+		},
+		{[]model.Reason{about("new", model.Warning, "", "s3")}, model.Warning, "There is a problem with s3."},
+	} {
+		if s := Summarize(c.reasons); s.Sentence != c.want || s.Grade != c.grade {
+			t.Errorf("%s: %s\nwant %s: %s", s.Grade, s.Sentence, c.grade, c.want)
+		}
+	}
+	many := make([]model.Reason, mostReasons+7)
+	for i := range many {
+		many[i] = about(model.ReasonErrors, model.Bad, id.Object(strings.Repeat("o", i+1)), "s1")
+		many[i].Weight = uint64(i)
+	}
+	if s := Summarize(many); len(s.Reasons) != mostReasons || s.Others != 7 || s.Reasons[0].Weight != mostReasons+6 || s.Sentence != "107 objects have errors." {
+		t.Errorf("%d reasons, %d others, the first %+v: %s", len(s.Reasons), s.Others, s.Reasons[0], s.Sentence)
+	}
+}
+
+// TestDiskReasons: a disk is almost full by its part and by its bytes.
+func TestDiskReasons(t *testing.T) {
+	for _, c := range []struct {
+		free, total uint64 // MiB
+		want        model.Grade
+	}{
+		{500, 1000, ""}, {99, 1000, model.Warning}, {49, 1000, model.Bad}, {0, 4, model.Bad},
+		{30 << 10, 4 << 20, ""}, {10 << 10, 4 << 20, model.Warning}, {1 << 10, 4 << 20, model.Bad},
+	} {
+		grade := model.Grade("")
+		for _, r := range DiskReasons(model.Disk{Free: c.free << 20, Total: c.total << 20}, nil) {
+			grade = r.Grade
+		}
+		if grade != c.want {
+			t.Errorf("%d of %d MiB are free: %q, want %q", c.free, c.total, grade, c.want)
+		}
+	}
+	if r := DiskReasons(model.Disk{}, errors.New("no such disk")); len(r) != 1 || r[0].Problem != "no such disk" {
+		t.Errorf("a disk that nobody knows: %+v", r)
+	}
+}
+
+// TestEarlier: a reason says in words of people when calls failed.
+func TestEarlier(t *testing.T) {
+	now := time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)
+	for _, c := range []struct {
+		count       uint64
+		first, last time.Duration // ago
+		want        string
+	}{
+		{1, time.Hour, time.Hour, "A call or job of shop failed today at 07:00 UTC."},
+		{3, 10 * time.Hour, 5 * time.Hour, "3 calls and jobs of shop failed since yesterday at 22:00, the last one today at 03:00 UTC."},
+		{9, 96 * time.Hour, 23 * time.Hour, "9 calls and jobs of shop failed since 20 December at 08:00, the last one yesterday at 09:00 UTC."},
+	} {
+		r := EarlierReason("shop", c.count, now.Add(-c.first), now.Add(-c.last), now)
+		if r.Text() != c.want+` "station logs shop --level error" says why.` || r.Grade != model.Warning {
+			t.Errorf("%s: %s\nwant %s", r.Grade, r.Problem, c.want)
+		}
+	}
+}
+
+// TestMailReason: it says how many mails are lost, and what to do.
+func TestMailReason(t *testing.T) {
+	now := time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)
+	r := MailReason("shop", 870, now.Add(-10*time.Hour), now.Add(-5*time.Hour), now, "too many: send it later")
+	if want := "870 mails of shop were not sent since yesterday at 22:00, the last one today at 03:00 UTC: too many: send it later."; r.Problem != want {
+		t.Errorf("%s\nwant %s", r.Problem, want)
+	}
+}
+
+// TestBusy: people hear of busy processors once they are busy for a minute, and no longer once they are not.
+func TestBusy(t *testing.T) {
+	m := &Machine{}
+	began := time.Now().Add(-2 * busyTime)
+	m.note(100, began)
+	m.note(97, began.Add(busyTime))
+	if r := BusyReasons(m.busy); len(r) != 1 || !r[0].Since.Equal(began) || !strings.Contains(r[0].Problem, "busy for 2 minutes,") {
+		t.Errorf("after two minutes: %+v", r)
+	}
+	m.note(80, began)
+	m.note(100, time.Now())
+	if r := BusyReasons(m.busy); r != nil {
+		t.Errorf("after a moment: %+v", r)
+	}
+}
+
+// TestDuration: nobody reads "2m0s".
+func TestDuration(t *testing.T) {
+	for d, want := range map[time.Duration]string{
+		time.Second: "1 second", 12300 * time.Millisecond: "12 seconds", 90 * time.Second: "1 minute", 119 * time.Minute: "119 minutes", 50 * time.Hour: "50 hours",
+	} {
+		if got := Duration(d); got != want {
+			t.Errorf("%v is %q, want %q", d, got, want)
+		}
+	}
+}

@@ -1,0 +1,65 @@
+package logs
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// place is a place in the order of time, and the cursor that says it.
+type place struct {
+	micro uint64 // microseconds since 1970
+	given uint64 // entries of that time that were given
+}
+
+func (p place) String() string { return fmt.Sprintf("%d.%d", p.micro, p.given) }
+
+func parsePlace(s string) (p place, err error) {
+	if _, err := fmt.Sscanf(s, "%d.%d", &p.micro, &p.given); err != nil || p.String() != s || p.micro > 1<<61 {
+		return p, errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of the logs of all objects.", s)
+	}
+	return p, nil
+}
+
+func micro(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }
+
+// all reads a page of the logs of all objects and modules, in the order of time. What is written between two pages may be missing in the later ones.
+//
+// If the clock was put back, pages that begin with the newest entry may leave out entries of the
+// hours that came twice; those that begin with the oldest leave out none.
+func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (model.EntriesPage, error) {
+	if err := storage.CheckLogs(&q); err != nil {
+		return model.EntriesPage{}, err
+	}
+	logs := storage.LogsQuery{Since: q.Since, Until: q.Until, Oldest: q.Oldest, Limit: 1}
+	var from place
+	if q.Cursor != "" {
+		var err error
+		if from, err = parsePlace(q.Cursor); err != nil {
+			return model.EntriesPage{}, err
+		}
+		if q.Oldest {
+			logs.Since = time.UnixMicro(int64(from.micro))
+		} else {
+			logs.Until = time.UnixMicro(int64(from.micro) + 1)
+		}
+	}
+	leave, err := r.enter(ctx)
+	if err != nil {
+		return model.EntriesPage{}, err
+	}
+	defer leave()
+	m := &merge{store: r.store, most: q.Limit}
+	if !q.Oldest {
+		m.turn = math.MaxUint64
+	}
+	if err := m.open(ctx, r.objects.Logged(), logs); err != nil {
+		return model.EntriesPage{}, err
+	}
+	return m.page(ctx, &q, from)
+}

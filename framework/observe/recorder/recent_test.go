@@ -1,0 +1,257 @@
+package recorder_test
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/recorder"
+	"github.com/dbbasic/station/sdk/errs"
+)
+
+// add has a call end with a status.
+func add(c *recorder.Calls, to *recorder.List, status int, call model.Call) {
+	c.Add(to, &recorder.Ended{Call: &call, Answers: &luahost.Answers{}, Version: 3, Status: status, Failed: status >= 500, Began: time.Now()})
+}
+
+// ids gives the request ids of an object's calls.
+func ids(c *recorder.Calls, l *recorder.List) string {
+	var all []string
+	for _, e := range c.Of(l, "") {
+		all = append(all, e.RequestID)
+	}
+	return strings.Join(all, " ")
+}
+
+func TestTheLastHundredOfEachObjectAreKept(t *testing.T) {
+	c := recorder.New(recorder.DefaultLimit)
+	var busy, calm recorder.List
+	add(c, &calm, 200, model.Call{RequestID: "calm"})
+	for i := range 10 * recorder.PerObject {
+		add(c, &busy, 200, model.Call{RequestID: fmt.Sprint(i)})
+	}
+	if n := len(c.Of(&busy, "")); n != recorder.PerObject || !strings.HasPrefix(ids(c, &busy), "999 998 ") {
+		t.Errorf("%d calls are kept: %s", n, ids(c, &busy))
+	}
+	if got := ids(c, &calm); got != "calm" {
+		t.Errorf("the busy object took the place of another one, which has %q", got)
+	}
+}
+
+// TestARepeatedCallStays: somebody mends the script while the same call fails on and on.
+func TestARepeatedCallStays(t *testing.T) {
+	c := recorder.New(recorder.DefaultLimit)
+	var l recorder.List
+	for i := range 10 * recorder.PerObject {
+		add(c, &l, 500, model.Call{RequestID: fmt.Sprint(i)})
+		if i < 2 || i%90 == 0 { // all of these are kept from then on
+			if _, _, err := c.Repeat(&l, fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	if got := ids(c, &l); len(c.Of(&l, "")) != recorder.PerObject || !strings.HasPrefix(got, "999 998 ") || !strings.HasSuffix(got, " 180 90 1 0") {
+		t.Errorf("these calls are left: %s", got)
+	}
+}
+
+func TestAListShowsTheNewestCallsInFull(t *testing.T) {
+	c := recorder.New(recorder.DefaultLimit)
+	var l recorder.List
+	for i := range recorder.PerObject {
+		add(c, &l, 500, model.Call{RequestID: fmt.Sprint(i), RawQuery: "a=1", Form: []model.Field{{Name: "text", Value: strings.Repeat("x", 60_000)}}})
+	}
+	all, bytes := c.Of(&l, ""), 0
+	for _, e := range all {
+		for _, f := range e.Sent.Form {
+			bytes += len(f.Value)
+		}
+	}
+	if last := all[recorder.PerObject-1]; len(all) != recorder.PerObject || all[0].Omitted || !last.Omitted || last.Query != "" || last.Sent.Size == 0 || bytes < 900_000 || bytes > 1<<20 {
+		t.Errorf("%d calls are listed with %d bytes, the last one as %+v", len(all), bytes, last)
+	}
+	if one := c.Of(&l, "0"); len(one) != 1 || one[0].Omitted || len(one[0].Sent.Form) != 1 {
+		t.Errorf("a call is shown as %+v", one)
+	}
+}
+
+// TestFailedCallsMakeNoRoomForOthers: neither those of their object, nor those of all.
+func TestFailedCallsMakeNoRoomForOthers(t *testing.T) {
+	c := recorder.New(300_000)
+	var shop, other recorder.List
+	add(c, &shop, 200, model.Call{RequestID: "well"})
+	add(c, &shop, 500, model.Call{RequestID: "night"})
+	for i := range 2 * recorder.PerObject {
+		add(c, &shop, 200, model.Call{RequestID: fmt.Sprint(i)})
+		add(c, &other, 200, model.Call{RawQuery: strings.Repeat("x", 30_000)})
+	}
+	add(c, &shop, 500, model.Call{RequestID: "day"})
+	add(c, &shop, 200, model.Call{RequestID: "last"})
+	if got := ids(c, &shop); got != "last day 199 198 night" {
+		t.Errorf("these calls are left: %s", got)
+	}
+}
+
+func TestTheOldestCallOfAllObjectsIsDroppedFirst(t *testing.T) {
+	c := recorder.New(400_000)
+	var lists [3]recorder.List
+	large := strings.Repeat("x", 30_000)
+	for i := range 6 {
+		add(c, &lists[i%3], 200, model.Call{RequestID: fmt.Sprint(i), RawQuery: large})
+	}
+	if got := fmt.Sprintf("%s|%s|%s", ids(c, &lists[0]), ids(c, &lists[1]), ids(c, &lists[2])); got != "3|4|5" {
+		t.Errorf("of six calls these are left: %s", got)
+	}
+	c.Forget(&lists[1])
+	add(c, &lists[0], 200, model.Call{RequestID: "6", RawQuery: large})
+	if got := fmt.Sprintf("%s|%s|%s", ids(c, &lists[0]), ids(c, &lists[1]), ids(c, &lists[2])); got != "6 3||5" {
+		t.Errorf("after one was forgotten there is room for another, but these are left: %s", got)
+	}
+}
+
+func TestACallIsRepeatedOnlyIfAllOfItWasKept(t *testing.T) {
+	c := recorder.New(recorder.DefaultLimit)
+	var l recorder.List
+	body := []byte(`{"n":1}`)
+	add(c, &l, 500, model.Call{RequestID: "failed", Method: "POST", Type: "application/json", Body: body})
+	add(c, &l, 200, model.Call{RequestID: "well"})
+	add(c, &l, 500, model.Call{RequestID: "large", Body: make([]byte, recorder.MaxRequest+1)})
+	add(c, &l, 500, model.Call{RequestID: "upload", Uploads: []model.Uploaded{{Name: "cat.png"}}})
+	body[0] = '!'
+	for range 2 {
+		call, _, err := c.Repeat(&l, "failed")
+		if err != nil || string(call.Body) != `{"n":1}` || call.Method != "POST" {
+			t.Fatalf("the call that failed is %+v, %v", call, err)
+		}
+		call.Body[0] = '?' // it is the caller's
+	}
+	c.Add(&l, &recorder.Ended{Call: &model.Call{}, Answers: &luahost.Answers{}, Err: errs.New(errs.Script, "", "shop.lua:7: %s", strings.Repeat("x", 1000)), Failed: true, Began: time.Now()})
+	if got := c.Of(&l, "")[0].Error; !strings.HasPrefix(got, "shop.lua:7: x") || len(got) > 500 {
+		t.Errorf("the message is %q", got)
+	}
+	for requestID, want := range map[string]string{
+		"well": "status 200", "large": "65537 bytes", "upload": `"cat.png"`, "other": `no call "other"`,
+	} {
+		if _, _, err := c.Repeat(&l, requestID); err == nil || !strings.Contains(errs.From(err).Text(), want) {
+			t.Errorf("%s: %v does not say %s", requestID, err, want)
+		}
+	}
+}
+
+// TestACallIsMadeAgainOnce: of many who repeat it at the same moment one does, and whoever insists.
+func TestACallIsMadeAgainOnce(t *testing.T) {
+	c := recorder.New(recorder.DefaultLimit)
+	var l recorder.List
+	add(c, &l, 500, model.Call{RequestID: "night", Method: "POST"})
+	var wg sync.WaitGroup
+	var made atomic.Int32
+	for range 20 {
+		wg.Go(func() {
+			if call, err := c.RepeatLive(&l, "night", "day", false); err == nil && call.Method == "POST" {
+				made.Add(1)
+			} else if !errs.Is(err, errs.Conflict) || !strings.Contains(errs.From(err).Text(), ", as day,") {
+				t.Error(err)
+			}
+		})
+	}
+	wg.Wait()
+	if n := made.Load(); n != 1 {
+		t.Errorf("the call was made %d times", n)
+	}
+	if _, err := c.RepeatLive(&l, "night", "noon", true); err != nil {
+		t.Error(err)
+	}
+	if _, _, err := c.Repeat(&l, "night"); err != nil {
+		t.Errorf("a try changes nothing, but: %v", err)
+	}
+	if got := c.Of(&l, "")[0].RepeatedAs; got != "noon" {
+		t.Errorf("it was repeated as %q", got)
+	}
+}
+
+// TestMemoryIsBounded measures what the calls of 100,000 objects take, a part of which failed with bodies.
+func TestMemoryIsBounded(t *testing.T) {
+	heap := func() int {
+		runtime.GC()
+		var m runtime.MemStats
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	lists := make([]recorder.List, 100_000)
+	before := heap()
+	c := recorder.New(recorder.DefaultLimit)
+	for i := range 3 * len(lists) {
+		call := model.Call{
+			RequestID: fmt.Sprintf("0190b3c6-2f6a-7c3e-8a52-%012x", i), Method: "POST", Route: "/orders", RawQuery: "page=2",
+			Header: []model.Field{{Name: "Host", Value: "shop.example.com"}, {Name: "User-Agent", Value: "curl/8.5"}}, Body: []byte(`{"a":1}`),
+		}
+		status := 200
+		if i%10 == 0 {
+			status = 500
+		}
+		if i%1000 == 0 {
+			call.Body = make([]byte, 40_000)
+		}
+		add(c, &lists[i%len(lists)], status, call)
+	}
+	took := heap() - before
+	if took > recorder.DefaultLimit || took < recorder.DefaultLimit*3/4 {
+		t.Errorf("the calls take %d MiB, want up to %d", took>>20, recorder.DefaultLimit>>20)
+	}
+	runtime.KeepAlive(c)
+	runtime.KeepAlive(lists)
+}
+
+// TestManyAtOnce has calls end while others are listed, repeated and forgotten; the race detector looks on.
+func TestManyAtOnce(t *testing.T) {
+	c := recorder.New(200_000)
+	lists := make([]recorder.List, 3)
+	var wg sync.WaitGroup
+	for i := range 8 {
+		wg.Go(func() {
+			for n := range 60 {
+				l := &lists[(i+n)%len(lists)]
+				add(c, l, 200+300*(n%2), model.Call{RequestID: "r", RawQuery: "a=b", Body: []byte("text")})
+				for _, e := range c.Of(l, "") {
+					if e.RequestID != "r" || e.Query != "a=b" {
+						t.Errorf("a call is %+v", e)
+					}
+				}
+				if _, _, err := c.Repeat(l, "r"); err != nil && !errs.Is(err, errs.Conflict) && !errs.Is(err, errs.NotFound) {
+					t.Error(err)
+				}
+				if n%20 == 19 {
+					c.Forget(l)
+				}
+			}
+		})
+	}
+	wg.Wait()
+	for i := range lists {
+		c.Forget(&lists[i])
+		add(c, &lists[i], 200, model.Call{RequestID: "last"})
+		if got := ids(c, &lists[i]); got != "last" {
+			t.Errorf("afterwards there are %q", got)
+		}
+	}
+}
+
+func BenchmarkAdd(b *testing.B) {
+	c := recorder.New(recorder.DefaultLimit)
+	for _, objects := range []int{1, 100_000} {
+		b.Run(fmt.Sprint(objects), func(b *testing.B) {
+			lists := make([]recorder.List, objects)
+			e := recorder.Ended{Call: &model.Call{RequestID: "0190b3c6-2f6a-7c3e-8a52-000000000000", Method: "GET", Route: "/"}, Answers: &luahost.Answers{}, Status: 200}
+			b.ReportAllocs()
+			for i := range b.N {
+				c.Add(&lists[i%objects], &e)
+			}
+		})
+	}
+}

@@ -1,0 +1,142 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// declaring is a script that declares an object.access and answers a text.
+func declaring(access, text string) string {
+	return "object = {\n  access = " + access + " }\n" + returns(text) + "\nfunction POST() end"
+}
+
+// TestAdmit: who may call what, and what others learn.
+func TestAdmit(t *testing.T) {
+	b := newBench(t,
+		"open.lua", declaring(`"public"`, ""), "post.lua", declaring(`{ POST = "public" }`, ""), "none.lua", declaring(`{ PUT = "public" }`, ""),
+		"silent.lua", returns(""), "broken.lua", broken, "lib/m.lua", "object = { access = 'public' }")
+	h := b.Host
+	missing := h.Admit(t.Context(), id.Caller{}, "missing", "GET", "/")
+	if !errs.Is(missing, errs.NotFound) || !strings.Contains(missing.Error(), `object.access = "public"`) {
+		t.Errorf("an object that is not there: %v", missing)
+	}
+	for _, c := range []struct {
+		object id.Object
+		method string
+		allow  []string // nil where the answer is that of an object that is not there
+		admits bool
+	}{
+		{"open", "GET", nil, true}, {"open", "HEAD", nil, true}, {"open", "POST", nil, true}, {"open", "OPTIONS", nil, true},
+		{"open", "DELETE", []string{"GET", "HEAD", "POST", "OPTIONS"}, false},
+		{"post", "POST", nil, true}, {"post", "OPTIONS", nil, true}, {"post", "GET", []string{"POST", "OPTIONS"}, false}, {"post", "", []string{"POST", "OPTIONS"}, false},
+		{"none", "GET", nil, false}, {"none", "OPTIONS", nil, false}, {"silent", "GET", nil, false}, {"silent", "DELETE", nil, false},
+		{"broken", "GET", nil, false}, {"lib_m", "GET", nil, false}, {"../open", "GET", nil, false}, {"", "GET", nil, false},
+	} {
+		if err := h.Admit(t.Context(), operator, c.object, c.method, "/"); err != nil {
+			t.Errorf("an operator, %s of %s: %v", c.method, c.object, err)
+		}
+		err := h.Admit(t.Context(), id.Caller{User: "ada", Roles: []string{"reader"}}, c.object, c.method, "/")
+		switch e := errs.From(err); {
+		case c.admits && err != nil, !c.admits && err == nil:
+			t.Errorf("%s of %s: %v", c.method, c.object, err)
+		case c.admits:
+		case c.allow == nil && err.Error() != missing.Error(), c.allow == nil && e.CodeOf() != errs.From(missing).CodeOf():
+			t.Errorf("%s of %s: %v, which differs from that of an object that is not there", c.method, c.object, err)
+		case c.allow != nil && (e.Kind != errs.MethodNotAllowed || !slices.Equal(e.Allow, c.allow)):
+			t.Errorf("%s of %s: %v, allowed are %v", c.method, c.object, err, e.Allow)
+		}
+	}
+}
+
+// TestPublicObjectCallsOthers: access is about calls from outside.
+func TestPublicObjectCallsOthers(t *testing.T) {
+	b := newBench(t, "a.lua", "object = { access = 'public' } function GET() return (objects.call('silent', 'GET')) end", "silent.lua", "function GET(_, call) return { 'inside', tostring(call.ip), tostring(call.cookies.a) } end")
+	h, visitor := b.Host, id.Caller{}
+	if err := h.Admit(t.Context(), visitor, "silent", "GET", "/"); !errs.Is(err, errs.NotFound) {
+		t.Errorf("the other object is public: %v", err)
+	}
+	b.must(h.Admit(t.Context(), visitor, "a", "GET", "/"))
+	r, err := h.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Caller: visitor, IP: netip.MustParseAddr("192.0.2.1"), Header: []model.Field{{Name: "Cookie", Value: "a=1"}}})
+	if err != nil || string(r.Body) != `["inside","nil","nil"]` {
+		t.Errorf("got %s, %v", r.Body, err)
+	}
+}
+
+// TestAdmitKnowsTheRoute: for each path, however it is written, visitors are admitted exactly if what runs is public.
+func TestAdmitKnowsTheRoute(t *testing.T) {
+	public := []string{"GET /{$}", "GET /{page}", "GET /docs/{path...}", "POST /admin", "GET /%61bout/us"}
+	private := []string{"GET /admin", "HEAD /docs/x", "GET /admin/{path...}", "PUT /{page}", "GET /docs/admin/", "POST /{$}"}
+	var script strings.Builder
+	for _, pattern := range slices.Concat(public, private) {
+		fmt.Fprintf(&script, "route(%q, function() return %q end)\n", pattern, pattern)
+	}
+	fmt.Fprintf(&script, "object.access = { GET = 'public', POST = 'operator', ['GET /admin'] = 'operator', ['HEAD /docs/x'] = 'operator', "+
+		"['GET /admin/{path...}'] = 'operator', ['GET /docs/admin/'] = 'operator', ['POST /admin'] = 'public' }")
+	b := newBench(t, "a.lua", script.String())
+	parts := []string{"", "/", "/.", "/..", "/admin", "/%61dmin", "/Admin", "/admin%2Fx", "/docs", "/x", "/%2e%2e", "/about/us"}
+	admitted, refused := 0, 0
+	for _, first := range parts {
+		for _, second := range parts {
+			for _, third := range parts {
+				path, some := "/"+strings.TrimPrefix(first+second+third, "/"), false
+				for _, method := range []string{"GET", "HEAD", "POST", "PUT", "OPTIONS"} {
+					err := b.Admit(t.Context(), id.Caller{}, "a", method, path)
+					call := model.Call{Object: "a", Method: method, Route: path}
+					r, failed := b.Host.Invoke(t.Context(), call)
+					for r.Status == http.StatusTemporaryRedirect { // runs nothing; what matters is where it leads
+						call.Route = r.Header[0].Value
+						r, failed = b.Host.Invoke(t.Context(), call)
+					}
+					want := slices.Contains(public, string(r.Body)) || method == "OPTIONS" && some
+					if some = some || want; want {
+						admitted++
+					} else {
+						refused++
+					}
+					if (err == nil) != want {
+						t.Errorf("%s %s: visitors get %v, and what runs is %q, %v", method, path, err, r.Body, failed)
+					}
+				}
+			}
+		}
+	}
+	if admitted < 100 || refused < 100 {
+		t.Errorf("%d were admitted, %d refused", admitted, refused)
+	}
+}
+
+// TestAdmitFollowsTheScript: what the newest version says holds from then on.
+func TestAdmitFollowsTheScript(t *testing.T) {
+	b := newBench(t, "a.lua", returns("one"))
+	admits := func() bool { return b.Admit(t.Context(), id.Caller{}, "a", "GET", "/") == nil }
+	if admits() {
+		t.Error("an object is public that says nothing")
+	}
+	b.must(b.put("a", declaring(`"public"`, "two")))
+	if !admits() {
+		t.Error("the object is not public")
+	}
+	b.must(b.put("a", returns("three")))
+	if admits() {
+		t.Error("the object is still public")
+	}
+}
+
+// TestAdmitCostsNothing: each call from outside comes through here.
+func TestAdmitCostsNothing(t *testing.T) {
+	b := newBench(t, "a.lua", declaring(`"public"`, "one"))
+	h := b.Host
+	for _, caller := range []id.Caller{operator, {}} { // so often that what the station does besides does not count
+		if n := testing.AllocsPerRun(10_000, func() { b.must(h.Admit(t.Context(), caller, "a", "GET", "/")) }); n != 0 {
+			t.Errorf("%+v: %v allocations", caller, n)
+		}
+	}
+}

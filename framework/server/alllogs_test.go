@@ -1,0 +1,180 @@
+package server
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+const chatty = `function GET(request) log.info(request.text or "said", { n = request.n }) return "ok" end
+function PUT() state.set("n", 1) return "ok" end`
+
+func (b *bench) say(object id.Object, text string) error {
+	_, err := b.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Query: []model.Field{{Name: "text", Value: text}}})
+	return err
+}
+
+// texts gives the entries of a page as object and message.
+func texts(p model.EntriesPage) (list []string) {
+	for _, e := range p.Entries {
+		list = append(list, string(e.Object)+" "+e.Message)
+	}
+	return list
+}
+
+// stored puts entries with given times into the log of an object that has none, past the kernel.
+func (b *bench) stored(object id.Object, micros []int64, text func(i int) string) {
+	b.t.Helper()
+	info, err := b.dispatch.Info(b.t.Context(), object)
+	b.must(err)
+	c := storage.Commit{Object: object, Incarnation: 1, Sequence: info.Sequence + 1, Position: info.Position, Stamp: hlc.Stamp{Time: hlc.At(time.Now()), Station: "s1"}}
+	for i, t := range micros {
+		c.Entries = append(c.Entries, storage.Entry{ID: id.Entry{Station: "s1", Boot: 1, Sequence: uint64(i + 1)}, Time: time.UnixMicro(t), Level: storage.Info, Message: text(i)})
+	}
+	b.must(b.store.(store).Commit(b.t.Context(), []storage.Commit{c})[0])
+}
+
+// walk reads the logs of all objects page by page.
+func (b *bench) walk(q storage.LogsQuery) (list []string) {
+	b.t.Helper()
+	for range 10_000 {
+		p, err := b.Logs(b.t.Context(), q)
+		b.must(err)
+		if len(p.Entries) > q.Limit {
+			b.t.Fatalf("a page has %d entries, the limit is %d", len(p.Entries), q.Limit)
+		}
+		list = append(list, texts(p)...)
+		if q.Cursor = p.Next; p.Next == "" {
+			return list
+		}
+	}
+	b.t.Fatal("the pages have no end")
+	return nil
+}
+
+// TestAllLogs: pages of any length show each entry once, in the order of time, also where
+// many entries have the same time.
+func TestAllLogs(t *testing.T) {
+	b := newBench(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty, "lib/m.lua", "return {}")
+	type row struct {
+		at   int64
+		text string
+	}
+	var all []row
+	for _, object := range []id.Object{"a", "b", "c", "lib_m"} {
+		var times []int64
+		at := int64(1000)
+		for i := range 40 {
+			at += rand.Int64N(3)
+			times = append(times, at)
+			all = append(all, row{at, fmt.Sprintf("%s %d", object, i)})
+		}
+		b.stored(object, times, func(i int) string { return fmt.Sprint(i) })
+	}
+	slices.SortStableFunc(all, func(x, y row) int { return cmp.Compare(x.at, y.at) })
+	want := func(ok func(r row) bool) (list []string) {
+		for _, r := range all {
+			if ok(r) {
+				list = append(list, r.text)
+			}
+		}
+		return list
+	}
+	until := time.UnixMicro(1_000_000)
+	for _, limit := range []int{1, 2, 7, 1000} {
+		if got := b.walk(storage.LogsQuery{Oldest: true, Limit: limit, Until: until}); !slices.Equal(got, want(func(row) bool { return true })) {
+			t.Errorf("oldest first by %d:\n%s", limit, strings.Join(got, "\n"))
+		}
+		got := b.walk(storage.LogsQuery{Limit: limit, Until: until})
+		if slices.Sort(got); len(got) != len(all) || len(slices.Compact(got)) != len(all) {
+			t.Errorf("newest first by %d gives %d entries, want %d", limit, len(got), len(all))
+		}
+		some := b.walk(storage.LogsQuery{Oldest: true, Limit: limit, Since: time.UnixMicro(1010), Until: time.UnixMicro(1020), Text: "3"})
+		if !slices.Equal(some, want(func(r row) bool {
+			_, n, _ := strings.Cut(r.text, " ")
+			return r.at >= 1010 && r.at < 1020 && strings.Contains(n, "3")
+		})) {
+			t.Errorf("some by %d: %q", limit, some)
+		}
+	}
+	b.restart() // which has the kernel see what was stored past it
+	b.must(b.say("b", "new b"))
+	b.must(b.say("a", "new a"))
+	if p, err := b.Logs(t.Context(), storage.LogsQuery{Limit: 2}); err != nil || !slices.Equal(texts(p), []string{"a new a", "b new b"}) {
+		t.Errorf("the newest are %q, %v", texts(p), err)
+	}
+	for _, q := range []storage.LogsQuery{{}, {Limit: 1, Cursor: "x"}, {Limit: 1, Cursor: "1.1x"}, {Limit: 1, Cursor: "1.-1"}, {Limit: 1, Levels: []storage.Level{"LOUD"}}} {
+		if _, err := b.Logs(t.Context(), q); !errs.Is(err, errs.Invalid) {
+			t.Errorf("the query %+v gave %v", q, err)
+		}
+	}
+}
+
+// TestAllLogsLarge: entries that are larger together than what is read ahead come too.
+func TestAllLogsLarge(t *testing.T) {
+	b := newBench(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty)
+	for n, object := range []id.Object{"a", "b", "c"} {
+		var times []int64
+		for i := range 60 {
+			times = append(times, int64(1000+3*i+n))
+		}
+		b.stored(object, times, func(i int) string { return fmt.Sprintf("%04d", i) + strings.Repeat("x", 60<<10) })
+	}
+	for _, oldest := range []bool{true, false} {
+		got := b.walk(storage.LogsQuery{Oldest: oldest, Limit: 1000, Until: time.UnixMicro(1_000_000)})
+		if !oldest {
+			slices.Reverse(got)
+		}
+		for i, text := range got {
+			if want := fmt.Sprintf("%c %04d", 'a'+i%3, i/3); text[:6] != want {
+				t.Fatalf("oldest first %v: entry %d is %s, want %s", oldest, i, text[:6], want)
+			}
+		}
+		if len(got) != 180 {
+			t.Errorf("oldest first %v: %d entries, want 180", oldest, len(got))
+		}
+	}
+}
+
+// TestAllLogsChange: what was learned of a log does not outlive it.
+func TestAllLogsChange(t *testing.T) {
+	b := newBench(t, "a.lua", chatty, "b.lua", chatty, "c.lua", chatty)
+	newest := func(want ...string) {
+		t.Helper()
+		for _, limit := range []int{1, len(want)} {
+			p, err := b.Logs(t.Context(), storage.LogsQuery{Limit: limit})
+			if err != nil || !slices.Equal(texts(p), want[:limit]) {
+				t.Errorf("the newest %d are %q, %v; want %q", limit, texts(p), err, want)
+			}
+		}
+	}
+	b.must(b.say("a", "1"))
+	b.must(b.say("b", "2"))
+	newest("b 2", "a 1")
+	b.must(b.say("a", "3"))
+	newest("a 3", "b 2", "a 1")
+	a, err := b.Export(t.Context(), "a")
+	b.must(err)
+	archive, err := io.ReadAll(a)
+	b.must(errors.Join(err, a.Close()))
+	b.must(b.say("b", "4"))
+	b.must(b.kill("a"))
+	newest("b 4", "b 2")
+	_, err = b.Import(t.Context(), "d", bytes.NewReader(archive))
+	b.must(err)
+	b.must(b.say("c", "5"))
+	newest("c 5", "b 4", "d 3", "b 2", "d 1")
+}

@@ -1,0 +1,177 @@
+package server
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+const changing = `function GET(r) log.info(r.text or "said") end
+function POST(r)
+  state.set(r.key, r.value)
+  if r.text then log.info(r.text) end
+end
+function DELETE(r) state.delete(r.key) end
+function PUT(r) files.put(r.name, "text") schedule.after(1000, "later", {}) end
+function later() end`
+
+// watcher follows changes, as a client does that comes back with the last cursor.
+type watcher struct {
+	*bench
+	model.ChangesQuery
+	missed  int
+	entries []string
+}
+
+func (b *bench) watch(objects ...id.Object) *watcher {
+	w := &watcher{bench: b, ChangesQuery: model.ChangesQuery{Objects: objects, Logs: &storage.LogsQuery{Limit: 7}}}
+	w.look()
+	return w
+}
+
+// look gives what has changed, in words.
+func (w *watcher) look() string {
+	w.t.Helper()
+	c, err := w.Changes(w.t.Context(), w.ChangesQuery)
+	w.must(err)
+	w.Cursor = c.Next
+	var all []string
+	say := func(format string, args ...any) { all = append(all, fmt.Sprintf(format, args...)) }
+	if c.Missed {
+		w.missed++
+		say("missed")
+	}
+	for _, o := range c.Objects {
+		if o.Gone {
+			say("%s is gone", o.Object)
+			continue
+		}
+		say("%s is version %d at %s", o.Object, o.Version, o.Home)
+	}
+	for _, k := range c.State {
+		say("%s.%s=%s%v", k.Object, k.Key, k.Value, k.Deleted)
+	}
+	for _, f := range c.Files {
+		say("%s/%s has %d bytes", f.Object, f.Name, f.Size)
+	}
+	for _, object := range c.Jobs {
+		say("%s has other jobs", object)
+	}
+	for _, e := range c.Entries {
+		say("%s: %s", e.Object, e.Message)
+		w.entries = append(w.entries, e.Message)
+	}
+	return strings.Join(all, ", ")
+}
+
+func (w *watcher) want(want string) {
+	w.t.Helper()
+	if got := w.look(); got != want {
+		w.t.Fatalf("got %q, want %q", got, want)
+	}
+}
+
+func (b *bench) call(object id.Object, method string, query ...string) {
+	b.t.Helper()
+	c := model.Call{Object: object, Method: method, Caller: operator}
+	for i := 0; i < len(query); i += 2 {
+		c.Query = append(c.Query, model.Field{Name: query[i], Value: query[i+1]})
+	}
+	_, err := b.Invoke(b.t.Context(), c)
+	b.must(err)
+}
+
+// TestChanges: who follows changes hears of each kind, of data only for the objects that he has named, and nothing of the
+// station's own keys.
+func TestChanges(t *testing.T) {
+	b := newBench(t, "a.lua", changing, "b.lua", changing)
+	w := b.watch("a")
+	w.want("")
+	b.call("a", "POST", "key", "k", "value", "1")
+	b.call("b", "POST", "key", "k", "value", "1", "text", "not a")
+	w.want(`a.k="1"false`)
+	b.call("a", "POST", "key", "k", "value", "2")
+	b.call("a", "POST", "key", "k", "value", "3", "text", "three")
+	b.call("a", "POST", "key", "long", "value", strings.Repeat("x", 2000))
+	w.want(`a.k="3"false, a.long=false, a: three`)
+	b.call("a", "DELETE", "key", "k")
+	w.want("a.k=true")
+	b.call("a", "PUT", "name", "f.txt")
+	w.want("a/f.txt has 4 bytes, a has other jobs")
+	b.must(b.put("b", changing+" -- 2"))
+	b.must(b.put("c", changing))
+	w.want("b is version 2 at s1, c is version 1 at s1")
+	b.must(b.kill("b"))
+	w.want("b is gone")
+	w.Objects = nil
+	b.call("c", "POST", "key", "k", "value", "1", "text", "c too")
+	w.want("c: c too")
+	w.Logs = &storage.LogsQuery{Limit: 7, Text: "ERR"}
+	b.must(b.say("a", "fine"))
+	b.must(b.say("a", "an err"))
+	w.want("a: an err")
+	w.Cursor = "x"
+	if _, err := b.Changes(t.Context(), w.ChangesQuery); !errs.Is(err, errs.Invalid) {
+		t.Errorf("a cursor that is none gave %v", err)
+	}
+}
+
+// TestChangesWait: who waits hears of a change at once.
+func TestChangesWait(t *testing.T) {
+	b := newBench(t, "a.lua", changing)
+	w := b.watch()
+	w.Wait = testenv.Patience
+	began, heard := time.Now(), make(chan string)
+	go func() { heard <- w.look() }()
+	select {
+	case got := <-heard:
+		t.Fatalf("got %q though nothing has changed", got)
+	case <-time.After(20 * time.Millisecond):
+	}
+	b.must(b.say("a", "now"))
+	if got := <-heard; got != "a: now" || time.Since(began) > testenv.Patience/2 {
+		t.Errorf("got %q after %v", got, time.Since(began))
+	}
+}
+
+// TestChangesAfterRestart: whoever comes back after a restart, or too late, is told that he has missed something, and since when log
+// entries may be among that.
+func TestChangesAfterRestart(t *testing.T) {
+	b := newBench(t, "a.lua", changing, "b.lua", changing)
+	w := b.watch()
+	b.must(b.say("a", "1"))
+	w.want("a: 1")
+	left := time.Now()
+	missed := func(what string) {
+		t.Helper()
+		b.must(b.say("b", what))
+		c, err := b.Changes(t.Context(), w.ChangesQuery)
+		b.must(err)
+		if early := left.Sub(c.Since); !c.Missed || early < overlap-time.Minute/2 || early > overlap+time.Minute {
+			t.Errorf("%s he gets %+v, and left at %v", what, c, left)
+		}
+		w.Cursor = c.Next
+		w.want("")
+		b.must(b.say("b", "2"))
+		w.want("b: 2")
+		left = time.Now()
+	}
+	b.restart()
+	missed("after a restart")
+	b.changes.Forget()
+	missed("if something is not known")
+	at, err := parseMark(w.Cursor)
+	b.must(err)
+	at.time -= 3600
+	left = left.Add(-time.Hour)
+	w.Cursor = at.String()
+	b.restart()
+	missed("after an hour")
+}

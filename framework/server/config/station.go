@@ -1,0 +1,147 @@
+package config
+
+import (
+	"net"
+	"net/netip"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/hashicorp/hcl/v2/hclsyntax"
+
+	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/observe/alert"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+// hidden are the settings whose values are secrets.
+var hidden = []string{"join_token", "smtp"}
+
+// station reads what stands outside of blocks.
+func (l *loader) station(body *hclsyntax.Body) {
+	b := &block{loader: l, body: body, given: map[string]Setting{}}
+	b.take(stationSettings, forStation)
+	b.unknown(stationSettings.Names(), "setting %q", ", and the blocks "+blockExamples)
+	c := &l.out
+	for _, name := range []string{"data", "scripts"} {
+		if b.path(name) == "" {
+			l.fault(b.given[name], "The option %s is empty; it must be the path of a folder.", name)
+		}
+	}
+	c.Station = b.stationID("station_id")
+	c.Data, c.Scripts, c.ScriptsNamed = b.text("data"), b.text("scripts"), b.given["scripts"].From != Default
+	c.Env, c.Secrets = b.names("env"), b.names("secrets")
+	for _, name := range c.Secrets {
+		if slices.Contains(c.Env, name) {
+			b.fault(b.given["secrets"], "The option env lists %s too, so that scripts could read this secret. Name it in one of them.", name)
+		}
+	}
+	c.NoJobs = b.text("no_jobs") == "true"
+	c.Outgoing = b.outgoing()
+	c.Outgoing.Off = c.NoJobs
+	c.Alerts = b.alerts()
+	c.Cluster = cluster.Settings{
+		Listen: b.hostPort("cluster_listen", false), Advertise: b.hostPort("advertise", true), Join: b.hostPort("join", true), Token: b.text("join_token"),
+	}
+	if b.text("replace") != "" {
+		c.Cluster.Replace = b.stationID("replace")
+		if c.Cluster.Join == "" {
+			l.fault(b.given["replace"], "The option replace is for a station that joins a cluster; set join too.")
+		}
+	}
+	for _, o := range stationSettings {
+		s := b.given[o.Name]
+		if slices.Contains(hidden, o.Name) && s.Value != "" {
+			s.Value = "(hidden)"
+		}
+		if o.Name == "alerts" {
+			s.Value = plugin.ListText(hideEach(c.Alerts))
+		}
+		c.Settings = append(c.Settings, s)
+	}
+}
+
+// outgoing reads what scripts may send, and where to.
+func (b *block) outgoing() outgoing.Settings {
+	s := outgoing.Settings{Allow: b.list("outgoing"), SMTP: b.text("smtp"), MailFrom: b.text("mail_from")}
+	s.MailRate, _ = strconv.Atoi(b.text("mails_per_hour")) // which plugin.Option.Check has read
+	if _, err := outgoing.New(s); err != nil {
+		b.fault(b.given["outgoing"], "The option %v.", err)
+	}
+	if s.SMTP != "" {
+		if err := outgoing.CheckServer(s.SMTP); err != nil {
+			b.fault(b.given["smtp"], "The option smtp %v.", err)
+		} else if s.MailFrom == "" {
+			b.fault(b.given["smtp"], "The option smtp needs mail_from beside it, the sender of the mails, such as \"Shop <shop@example.com>\".")
+		}
+	}
+	if s.MailFrom != "" {
+		if err := outgoing.CheckSender(s.MailFrom); err != nil {
+			b.fault(b.given["mail_from"], "The option mail_from is %v.", err)
+		}
+	}
+	return s
+}
+
+// alerts reads who hears how the station is. What is wrong may be a secret, and is not shown.
+func (b *block) alerts() []string {
+	list := b.list("alerts")
+	for i, to := range list {
+		if alert.IsURL(to) {
+			at, err := url.Parse(to)
+			if err != nil || at.Hostname() == "" || at.Scheme != "http" && at.Scheme != "https" {
+				b.fault(b.given["alerts"], "The URL at place %d of the option alerts must be like https://hooks.example.com/path.", i+1)
+			}
+			continue
+		}
+		if outgoing.CheckSender(to) != nil {
+			b.fault(b.given["alerts"], "The text at place %d of the option alerts is neither a mail address, such as ann@example.com, nor a URL.", i+1)
+		} else if b.text("smtp") == "" {
+			b.fault(b.given["alerts"], "The option alerts has the mail address %s, and needs smtp and mail_from to send mails.", cut(to))
+		}
+	}
+	return list
+}
+
+func hideEach(alerts []string) []string {
+	shown := make([]string, len(alerts))
+	for i, to := range alerts {
+		shown[i] = alert.Hide(to)
+	}
+	return shown
+}
+
+func (b *block) stationID(name string) id.Station {
+	station, err := id.ParseStation(b.text(name))
+	if err != nil {
+		b.fault(b.given[name], "%s", errs.From(err).Text())
+	}
+	return station
+}
+
+// hostPort reads an address of the cluster, HOST:PORT; it may be empty. To a reachable one other
+// stations connect.
+func (b *block) hostPort(name string, reachable bool) string {
+	text, example := b.text(name), "192.168.1.20:8002"
+	if !reachable {
+		example = "0.0.0.0:8002"
+	}
+	if text == "" {
+		return ""
+	}
+	host, port, err := net.SplitHostPort(text)
+	if err == nil {
+		_, err = strconv.ParseUint(port, 10, 16)
+	}
+	ip, _ := netip.ParseAddr(host) // that of a name is invalid, and not unspecified
+	switch {
+	case err != nil:
+		b.fault(b.given[name], "The option %s is %q; it must be HOST:PORT, such as %s.", name, cut(text), example)
+	case reachable && (host == "" || port == "0" || ip.IsUnspecified()):
+		b.fault(b.given[name], "The option %s is %q, to which no station can connect; it must name a machine and its port, such as %s.", name, cut(text), example)
+	}
+	return text
+}

@@ -1,0 +1,148 @@
+package server
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/stats"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// figuresTime is how long a station may take to tell its figures.
+const figuresTime = time.Second
+
+// figuresQuestion asks a station for the ids of the objects that come first there, or for the figures of some objects.
+type figuresQuestion struct {
+	Window  stats.Window      `json:"window"`
+	Sort    model.FiguresSort `json:"sort"`
+	Limit   int               `json:"limit"`
+	Objects []id.Object       `json:"objects"`
+}
+
+const (
+	firstPath = "/figures/first"
+	sumsPath  = "/figures/sums"
+)
+
+// Figures says how the calls of the last hour went, on all stations that answer. First it learns which objects each station
+// lists, and then it gets the figures of all these from everyone, as an object may have moved. If it has moved, and is first
+// nowhere, it may be missing in the list.
+func (h *Host) Figures(ctx context.Context, q model.FiguresQuery) (model.Figures, error) {
+	if !slices.Contains([]model.FiguresSort{model.ByErrors, model.BySlow, model.ByBusy}, q.Sort) {
+		return model.Figures{}, errs.New(errs.Invalid, "bad_parameter", "Figures are sorted by errors, slow or busy, not by %q.", q.Sort)
+	}
+	ask := figuresQuestion{Window: stats.NewWindow(q.Since, time.Now()), Sort: q.Sort, Limit: q.Limit}
+	stations := h.stations()
+	answering := stations
+	if q.Object != "" {
+		if _, err := h.objects.Find(q.Object); err != nil {
+			return model.Figures{}, err
+		}
+		ask.Objects = []id.Object{q.Object}
+	} else {
+		first := askAll(ctx, h, stations, firstPath, ask, h.firstObjects)
+		answering = slices.Collect(maps.Keys(first))
+		ask.Objects = slices.Compact(slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Values(first))...))))
+	}
+	all := stats.NewSums(ask.Window)
+	told := askAll(ctx, h, answering, sumsPath, ask, h.sumFigures)
+	for _, sums := range told {
+		all.Merge(sums)
+	}
+	f := h.told(&ask, all)
+	f.Silent = slices.DeleteFunc(stations, func(s id.Station) bool { return told[s] != nil })
+	return f, nil
+}
+
+// stations gives all stations of the cluster, this one among them.
+func (h *Host) stations() []id.Station {
+	if h.node == nil {
+		return []id.Station{h.station}
+	}
+	var all []id.Station
+	for _, s := range h.node.Registry.Stations() {
+		all = append(all, s.ID)
+	}
+	return all
+}
+
+// askAll asks stations the same, this one among them, and leaves out those that do not answer in time.
+func askAll[Question, Answer any](ctx context.Context, h *Host, stations []id.Station, path string, q Question, own func(Question) Answer) map[id.Station]Answer {
+	ctx, cancel := context.WithTimeout(ctx, figuresTime)
+	defer cancel()
+	return cluster.Gather(stations, func(station id.Station) (answer Answer, has bool) {
+		if station == h.station {
+			return own(q), true
+		}
+		err := h.node.Ask(ctx, station, path, q, &answer)
+		return answer, err == nil
+	})
+}
+
+// questions are all that other stations ask this one.
+func (h *Host) questions() map[string]cluster.Question {
+	all := h.copies.Questions()
+	all[firstPath] = cluster.Typed(func(_ context.Context, _ id.Station, q figuresQuestion) ([]id.Object, error) {
+		return h.firstObjects(q), nil
+	})
+	all[sumsPath] = cluster.Typed(func(_ context.Context, _ id.Station, q figuresQuestion) (*stats.Sums, error) {
+		return h.sumFigures(q), nil
+	})
+	all[queuesPath] = cluster.Typed(func(_ context.Context, _ id.Station, objects []id.Object) (map[id.Object]int, error) {
+		return h.queues(objects), nil
+	})
+	all[reasonsPath] = cluster.Typed(func(ctx context.Context, _ id.Station, _ struct{}) (told, error) {
+		return h.tell(ctx), nil
+	})
+	return all
+}
+
+func (h *Host) firstObjects(q figuresQuestion) []id.Object {
+	return h.dispatch.Figures.First(q.Window, q.Sort, q.Limit)
+}
+
+func (h *Host) sumFigures(q figuresQuestion) *stats.Sums {
+	sums := h.dispatch.Figures.Sums(q.Window, q.Objects)
+	for object, s := range sums.Objects {
+		if status, err := h.dispatch.Status(object); err == nil { // else it is deleted, and nobody waits
+			s.Queued = status.Queued
+		}
+	}
+	return sums
+}
+
+// told gives the figures of all stations as people see them.
+func (h *Host) told(q *figuresQuestion, all *stats.Sums) model.Figures {
+	f := model.Figures{Since: time.Unix(60*q.Window.First, 0), Total: figureOf(&all.Total), Others: all.Total.CallCount}
+	if all.Full > q.Window.First {
+		f.ObjectsSince = time.Unix(60*all.Full, 0)
+	}
+	for i := range all.Times {
+		f.P95 = append(f.P95, all.Times[i].Quantile(0.95))
+	}
+	objects := all.Sorted(q.Sort)
+	for _, object := range objects[:min(len(objects), q.Limit)] {
+		s := all.Objects[object]
+		o := model.ObjectFigure{Object: object, Figure: figureOf(s), Home: h.station, Queued: s.Queued}
+		if h.node != nil {
+			o.Home = h.node.Home(object)
+		}
+		f.Objects = append(f.Objects, o)
+		f.Others.Calls -= s.Calls
+		f.Others.Errors -= s.Errors
+	}
+	return f
+}
+
+func figureOf(s *stats.Sum) model.Figure {
+	f := model.Figure{CallCount: s.CallCount, Median: s.Times.Quantile(0.5), P95: s.Times.Quantile(0.95), Minutes: s.Minutes}
+	if s.LastError > 0 {
+		f.LastError = time.Unix(s.LastError, 0)
+	}
+	return f
+}

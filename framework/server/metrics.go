@@ -1,0 +1,48 @@
+package server
+
+import (
+	"context"
+	"runtime"
+
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/observe/metrics"
+)
+
+// Metrics gives what the station counts and measures, of its plugins too, in the text format of Prometheus.
+func (h *Host) Metrics(ctx context.Context) ([]byte, error) {
+	var p metrics.Page
+	p.Calls(h.calls)
+	p.Commits(h.commits)
+	p.Gauge("station_info", "Always 1; which station this is, and the version of its program.", 1, "station", string(h.station), "version", h.version)
+	p.Gauge("station_start_time_seconds", "When the station was started, in seconds since 1970.", float64(h.started.UnixMilli())/1000)
+	load := h.dispatch.Load()
+	for _, g := range []struct {
+		name, help string
+		value      int
+	}{
+		{"station_objects", "Objects in service.", h.objects.Count()},
+		{"station_calls_waiting", "Calls that wait for their object.", load.Waiting},
+		{"station_calls_waiting_longest", "Calls that wait for the object for which most wait.", load.Longest},
+		{"station_scripts_running", "Scripts that run.", load.Running},
+		{"station_processors", "Processors on which the kernel runs: half of them while all calls are short.", runtime.GOMAXPROCS(0)},
+		{"station_vms", "Lua VMs that are warm or run.", load.VMs},
+		{"station_commits_unanswered_bytes", "Bytes of commits that storage has not answered for.", load.Unstored},
+		{"station_warm_bytes", "Bytes that warm objects take, states and VMs.", load.Warm},
+		{"station_warm_limit_bytes", "Bytes that warm objects may take before those that rest are made cold.", h.dispatch.Limits.Warm},
+		{"station_script_memory_bytes", "Bytes of the budget of all scripts' memory that are in use.", int(h.budget.Used())},
+		{"station_script_memory_limit_bytes", "Bytes of the budget of all scripts' memory.", int(h.budget.Limit())},
+	} {
+		p.Gauge(g.name, g.help, float64(g.value))
+	}
+	if h.copies != nil {
+		for station, l := range h.copies.Lag() {
+			peer := string(station)
+			p.Gauge("station_copy_lag_seconds", "How old the oldest change of this station's objects is that another station has not stored.", l.Time.Seconds(), "peer", peer)
+			p.Gauge("station_copy_queue_bytes", "Bytes that wait for another station to store them.", float64(l.Bytes), "peer", peer)
+			p.Counter("station_copy_catch_ups_total", "How often another station has asked for what it had missed.", float64(l.CatchUps), "peer", peer)
+			p.Gauge("station_copy_aside", "Changes of another station that are set aside here, see \"station aside\".", float64(l.Aside), "peer", peer)
+		}
+	}
+	health.Measure(ctx, h.plugins.Reports(ctx), h.log, &p)
+	return p.Text()
+}

@@ -1,0 +1,129 @@
+package server
+
+import (
+	"encoding/json"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/internal/redact"
+	"github.com/dbbasic/station/framework/luahost/routes"
+	"github.com/dbbasic/station/framework/model"
+)
+
+// urlHeaders are the request headers in which browsers and proxies repeat the URL of a page, such as a login link.
+var urlHeaders = []string{"Referer", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"}
+
+// redactCall masks a recorded call. It replaces the fields of c and c.Sent without modifying what they referred to.
+func redactCall(names redact.Names, table *routes.Table, c *model.EndedCall) {
+	c.Path = redactPath(names, table, c.Method, c.Path)
+	c.Query = names.Query(c.Query)
+	sent := c.Sent
+	if sent == nil {
+		return
+	}
+	sent.Form = names.Fields(sent.Form)
+	sent.Body = string(names.JSON([]byte(strings.TrimPrefix(sent.Body, "\ufeff"))))
+	sent.Header = names.Fields(sent.Header)
+	for i, f := range sent.Header {
+		if slices.Contains(urlHeaders, f.Name) && !names.Has(f.Name) {
+			sent.Header[i].Value = redactPageURL(names, table, f.Value)
+		}
+	}
+}
+
+// redactPath masks an escaped path within an object. The table is nil if the script does not load.
+func redactPath(names redact.Names, table *routes.Table, method, path string) string {
+	if table == nil || path == "" || path == "/" {
+		return redact.Unmatched(path)
+	}
+	for _, method := range slices.Concat([]string{method}, routes.Methods) { // a route for another method names the parameters, too
+		match := table.Match(method, path)
+		if match.Pattern != "" && match.Moved == "" {
+			return names.Path(match.Pattern, path)
+		}
+	}
+	// The first segment is not safe either if a route such as "GET /{token}" has a masked parameter there.
+	for _, pattern := range table.Patterns {
+		if names.Path(pattern, "/first") != "/first" {
+			return "/" + redact.Mask
+		}
+	}
+	return redact.Unmatched(path)
+}
+
+// redactPageURL masks a URL as if it were a request to the object.
+func redactPageURL(names redact.Names, table *routes.Table, address string) string {
+	u, err := url.Parse(address)
+	if err != nil {
+		return redact.Mask
+	}
+	origin := url.URL{Scheme: u.Scheme, Host: u.Host}
+	masked := origin.String() + redactPath(names, table, "GET", u.EscapedPath())
+	if u.RawQuery != "" {
+		masked += "?" + names.Query(u.RawQuery)
+	}
+	return masked
+}
+
+// redactMessage masks the headers and body of a request or response that a script built. A body that is neither JSON nor
+// a form has no field names, and is returned unchanged.
+func redactMessage(names redact.Names, header []model.Field, body []byte) ([]model.Field, []byte) {
+	header = names.Fields(header)
+	contentType := ""
+	for i, f := range header {
+		switch strings.ToLower(f.Name) {
+		case "location":
+			header[i].Value = names.URL(f.Value)
+		case "content-type":
+			contentType, _, _ = strings.Cut(strings.ToLower(f.Value), ";")
+		}
+	}
+	masked := names.JSON(body)
+	switch {
+	case masked != nil || len(body) == 0:
+		return header, masked
+	case contentType == "application/x-www-form-urlencoded":
+		return header, []byte(names.Query(string(body)))
+	case strings.HasSuffix(contentType, "/json") || strings.HasSuffix(contentType, "+json"): // but it cannot be parsed
+		return header, []byte(redact.Mask)
+	}
+	return header, body
+}
+
+// redactSending masks an outgoing request, which may be nil.
+func redactSending(names redact.Names, s *model.Sending) {
+	if s == nil {
+		return
+	}
+	header, body := redactMessage(names, s.Header, []byte(s.Body))
+	s.URL, s.Header, s.Body = names.URL(s.URL), header, string(body)
+}
+
+// redactTried masks the response of a dry run and everything that it would have logged, changed and sent.
+func redactTried(names redact.Names, t *model.Tried) {
+	t.Result.Header, t.Result.Body = redactMessage(names, t.Result.Header, t.Result.Body)
+	redactSending(names, t.Asks)
+	for i := range t.Log {
+		t.Log[i].Fields = names.JSON(t.Log[i].Fields)
+	}
+	for i := range t.State {
+		k := &t.State[i]
+		k.Before = redactState(names, k.Key, k.Before)
+		k.After = redactState(names, k.Key, k.After)
+	}
+	for i := range t.Jobs {
+		j := &t.Jobs[i]
+		j.Payload = names.JSON(j.Payload)
+		j.Does = names.URL(j.Does)
+		redactSending(names, j.Sends)
+	}
+}
+
+// redactState masks a state value, treating its key as a field name. A missing value stays missing.
+func redactState(names redact.Names, key string, value json.RawMessage) json.RawMessage {
+	if len(value) > 0 && names.Has(key) {
+		return json.RawMessage(`"` + redact.Mask + `"`)
+	}
+	return names.JSON(value)
+}

@@ -1,0 +1,103 @@
+package simtest_test
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/kernelside"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Faults that the judge must find. They change what stations hear from each other.
+const (
+	plantGap   = "a copy stores a commit after a gap"
+	plantAsk   = "a home begins without asking"
+	plantShort = "a home begins with a copy that is not the furthest"
+	plantDrop  = "a branch that was given up is dropped"
+	plantRuns  = "copies are compared by their numbers alone"
+	plantAlone = "conflicts are not replicated"
+)
+
+// oneRun is what copies see of the runs of all objects with plantRuns.
+const oneRun = "1/0/0/"
+
+func (r *run) hide(runs *string) {
+	if r.plant == plantRuns && *runs != "" {
+		*runs = oneRun
+	}
+}
+
+func (d told) Tip(ctx context.Context, object id.Object) (kernel.Tip, error) {
+	tip, err := d.Dispatcher.Tip(ctx, object)
+	d.hide(&tip.Runs)
+	return tip, err
+}
+
+func (d told) Part(ctx context.Context, object id.Object, since kernel.Tip, most int) (kernel.Part, error) {
+	p, err := d.Dispatcher.Part(ctx, object, since, most)
+	d.hide(&p.To.Runs)
+	return p, err
+}
+
+func (d told) Store(ctx context.Context, object id.Object, before lineage.Place, c storage.Commit) error {
+	if d.plant == plantRuns && before.Position != 0 {
+		tip, err := d.Dispatcher.Tip(ctx, object)
+		if err != nil {
+			return err
+		}
+		before.Run = tip.Place().Run
+	}
+	return d.Dispatcher.Store(ctx, object, before, c)
+}
+
+func (d disk) Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error) {
+	all, err := d.Storage.Objects(ctx, q)
+	for i := range all {
+		d.hide(&all[i].Runs)
+	}
+	return all, err
+}
+
+// planted answers a question wrongly, if a fault wants that.
+func (r *run) planted(ctx context.Context, to id.Station, path string, question, answer any) (done bool, err error) {
+	switch {
+	case r.plant == plantDrop && strings.HasSuffix(path, "/offer"):
+		return true, nil
+	case r.plant == plantAlone && strings.HasSuffix(path, "/inventory"):
+		return true, nil
+	case r.plant == plantAsk && strings.HasSuffix(path, "/yield"):
+		return true, json.Unmarshal(text(map[id.Object]lineage.Place{object: {}}), answer)
+	case r.plant == plantShort && strings.HasSuffix(path, "/yield"):
+		var at map[id.Object]lineage.Place
+		_, err := r.request(ctx, r, to, path, question, &at)
+		for name := range at {
+			at[name] = lineage.Place{}
+		}
+		if err == nil {
+			err = json.Unmarshal(text(at), answer)
+		}
+		return true, err
+	}
+	return false, nil
+}
+
+// close lets a commit follow on whatever copy a station has.
+func (r *run) close(commits []byte) []byte {
+	all, err := kernelside.DecodeCommits(commits)
+	if err != nil || len(all) == 0 {
+		return commits
+	}
+	o, _ := r.storage.Load(r.ctx, object)
+	if at := lineage.Position(o.Position); at != 0 && at < lineage.Position(all[0].Position) {
+		all[0].Sequence, all[0].Incarnation = uint64(at), kernel.PlaceOf(o.ObjectInfo).Run
+	}
+	closed, err := kernelside.EncodeCommits(all)
+	if err != nil {
+		return commits
+	}
+	return closed
+}

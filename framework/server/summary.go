@@ -1,0 +1,211 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/alert"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/observe/stats"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	// longWait is how long a call waits for its turn until people hear of it.
+	longWait = time.Second
+	// An object that fails is bad if at least one in badShare of its calls does, or so many that somebody misses what they were for.
+	badShare, badErrors = 10, 10
+	// A station whose copies are so old, or older, is behind; what they lack is lost if the disks of their homes are.
+	behind, farBehind = 10 * time.Second, 5 * time.Minute
+	// maxQuoted is how many bytes of somebody else's text stand in a reason.
+	maxQuoted = 300
+)
+
+const reasonsPath = "/health/reasons"
+
+// told is what a station says of itself and its objects.
+type told struct {
+	Reasons []model.Reason `json:"reasons"`
+	Alerts  *alert.Memory  `json:"alerts"` // nil without alerts
+}
+
+// tell answers a station that wants to know how all are.
+func (h *Host) tell(ctx context.Context) told {
+	t := told{Reasons: h.ownReasons(ctx)}
+	if h.alerts != nil {
+		memory := h.alerts.Memory()
+		t.Alerts = &memory
+	}
+	return t
+}
+
+// Summary says whether all is well, on all stations of the cluster.
+func (h *Host) Summary(ctx context.Context) model.Summary {
+	s, _ := h.look(ctx)
+	return s
+}
+
+// look gives the Summary, and what the other stations know that have alerts.
+func (h *Host) look(ctx context.Context) (model.Summary, map[id.Station]alert.Memory) {
+	stations := []id.Station{h.station}
+	if h.node != nil {
+		stations = append(stations, h.node.Active()...)
+	}
+	answers := askAll(ctx, h, stations, reasonsPath, struct{}{}, func(struct{}) told { return h.tell(ctx) })
+	reasons, memories := h.memberReasons(ctx, answers), map[id.Station]alert.Memory{}
+	for station, t := range answers {
+		reasons = append(reasons, t.Reasons...)
+		if t.Alerts != nil && station != h.station {
+			memories[station] = *t.Alerts
+		}
+	}
+	return health.Summarize(reasons), memories
+}
+
+// memberReasons names stations that do not answer, or are behind. To one that was removed nobody answers, which says nothing of the others.
+func (h *Host) memberReasons(ctx context.Context, answered map[id.Station]told) (all []model.Reason) {
+	if h.node != nil && h.node.Removed() {
+		return nil
+	}
+	for _, m := range h.Cluster(ctx).Members {
+		_, has := answered[m.Station]
+		switch {
+		case !has && !m.Drained: // else somebody has stopped it on purpose
+			all = append(all, model.Reason{
+				Kind: model.ReasonStation, Grade: model.Bad, Station: m.Station, Since: m.Heartbeat,
+				Problem: fmt.Sprintf("The station %s does not answer. Start it again, or look at its log and its network. If it is lost for good, CLUSTER.md says how another one replaces it.", m.Station),
+			})
+		case m.Active && m.Lag >= behind:
+			r := model.Reason{
+				Kind: model.ReasonCopies, Grade: model.Warning, Station: m.Station, Weight: uint64(m.Lag.Seconds()), Since: time.Now().Add(-m.Lag),
+				Problem: fmt.Sprintf("The station %s lacks the changes of the last %s. Its network or its disk is too slow.", m.Station, health.Duration(m.Lag)),
+			}
+			if m.Lag >= farBehind {
+				r.Grade = model.Bad
+			}
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// ownReasons gives what is not well on this station, and with the objects that run here. It waits for no object, and wakes none.
+func (h *Host) ownReasons(ctx context.Context) []model.Reason {
+	all := health.Reasons(h.Health())
+	if h.data != "" {
+		disk, err := h.Disk(ctx)
+		all = append(all, health.DiskReasons(disk, err)...)
+	}
+	all = append(all, health.BusyReasons(h.machine.Busy(ctx))...)
+	all = append(all, h.callReasons()...)
+	all = append(all, h.jobReasons(ctx)...)
+	all = append(all, h.scriptReasons()...)
+	for i := range all {
+		r := &all[i]
+		if r.Station = h.station; r.Kind == model.ReasonCluster && h.Cluster(ctx).Leader == "" { // no job runs, and nobody can save
+			r.Grade = model.Bad
+		}
+	}
+	return all
+}
+
+// callReasons names objects whose calls fail, have failed or wait, or whose mails were refused.
+func (h *Host) callReasons() (all []model.Reason) {
+	now := time.Now()
+	for _, u := range h.dispatch.Unwell(now.Add(-longWait)) {
+		if u.Errors.Count > 0 {
+			all = append(all, h.errorReason(now, u.Object, &u.Errors))
+		}
+		if m := &u.Unsent; m.Count > 0 {
+			r := health.MailReason(u.Object, m.Count, m.First, m.Last, now, m.Why)
+			if now.Sub(m.Last) < kernel.FailingTime {
+				r.Grade = model.Bad
+			}
+			all = append(all, r)
+		}
+		if u.Waiting > 0 && now.Sub(u.Oldest) >= longWait {
+			all = append(all, model.Reason{
+				Kind: model.ReasonWaiting, Grade: model.Warning, Object: u.Object, Since: u.Oldest, Weight: uint64(u.Waiting),
+				Problem: fmt.Sprintf("Calls of %s wait for their turn: %d now, the first for %.1f seconds.", u.Object, u.Waiting, now.Sub(u.Oldest).Seconds()),
+				Advice:  fmt.Sprintf("\"station calls %s\" says which calls take long.", u.Object),
+			})
+		}
+	}
+	return all
+}
+
+// errorReason says how often the newest version of an object has failed: in the last minutes, or else in the last day.
+func (h *Host) errorReason(now time.Time, object id.Object, e *kernel.Errors) model.Reason {
+	if now.Sub(e.Last) >= kernel.FailingTime {
+		return health.EarlierReason(object, e.Count, e.First, e.Last, now)
+	}
+	r := model.Reason{Kind: model.ReasonErrors, Grade: model.Bad, Object: object, Since: e.Failing}
+	many := "Calls or jobs"
+	if n := h.dispatch.Figures.OfVersion(stats.NewWindow(now.Add(-kernel.FailingTime), now), object, e.Version); n.Errors > 0 { // else too many objects were called to keep the figures of each
+		many, r.Weight = fmt.Sprintf("%d of %d calls and jobs", n.Errors, n.Calls), n.Errors
+		if n.Errors < badErrors && n.Errors*badShare < n.Calls {
+			r.Grade = model.Warning
+		}
+	}
+	r.Problem = fmt.Sprintf("%s of %s failed in the last %.0f minutes.", many, object, kernel.FailingTime.Minutes())
+	r.Advice = health.ErrorsAdvice(object)
+	return r
+}
+
+// jobReasons names objects with jobs that failed for good.
+func (h *Host) jobReasons(ctx context.Context) (all []model.Reason) {
+	list, err := h.failedJobs.list(ctx, h)
+	if err != nil { // storage is not well then, which is a reason of its own
+		h.log.Debug("not all failed jobs are known", "error", err)
+	}
+	for object, seen := range list {
+		many, them := "A job", "it"
+		if seen.failed > 1 {
+			many, them = fmt.Sprintf("%d jobs", seen.failed), "them"
+		}
+		all = append(all, model.Reason{
+			Kind: model.ReasonJobs, Grade: model.Bad, Object: object, Since: seen.since, Weight: uint64(seen.failed),
+			Problem: fmt.Sprintf("%s of %s failed for good, the last one: %s: %s", many, object, seen.what, health.Ended(seen.why)),
+			Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to forget %s.", object, them),
+		})
+	}
+	return all
+}
+
+// scriptReasons names objects and modules that do not run what their files hold.
+func (h *Host) scriptReasons() (all []model.Reason) {
+	for object, t := range h.objects.Troubles() {
+		r := model.Reason{Kind: model.ReasonScript, Grade: model.Warning, Object: object, Since: t.Time}
+		serves := fmt.Sprintf("version %d goes on", t.Serving)
+		if t.Serving == 0 {
+			r.Grade, serves = model.Bad, "no version runs"
+		}
+		at := t.File
+		if t.Line > 0 {
+			at = fmt.Sprintf("%s:%d", t.File, t.Line)
+		}
+		r.Problem = fmt.Sprintf("The file of %s is not in service (%s), and %s: %s: %s", object, t.Kind, serves, at, health.Ended(textutil.Clip(t.Message, maxQuoted)))
+		all = append(all, r)
+	}
+	return all
+}
+
+// watch notices busy processors, and tells people how all is. end stops that.
+func (h *Host) watch(ctx context.Context, alerts []string) (end func()) {
+	ctx, stop := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	tasks.Go(func() { h.machine.Watch(ctx) })
+	if len(alerts) > 0 && !h.outgoing.Off {
+		h.alerts = alert.New(alert.Options{
+			Station: h.station, To: alerts, Outgoing: h.outgoing.Settings, File: filepath.Join(h.data, "alerts"), Look: h.look, Log: h.log,
+		})
+		tasks.Go(func() { h.alerts.Run(ctx) })
+	}
+	return func() { stop(); tasks.Wait() }
+}

@@ -1,0 +1,90 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"sync"
+
+	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/framework/pluginhost/listen"
+	"github.com/dbbasic/station/framework/server/config"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+// openSockets opens the socket of each transport, or none. It is nil for a transport that does not listen.
+func openSockets(ctx context.Context, transports []config.Plugin) ([]*listen.Socket, error) {
+	sockets := make([]*listen.Socket, len(transports))
+	for i, t := range transports {
+		if t.Listen == (listen.Address{}) {
+			continue
+		}
+		s, err := listen.Open(ctx, t.Listen)
+		if err != nil {
+			return nil, errors.Join(err, closeSockets(sockets))
+		}
+		sockets[i] = s
+	}
+	return sockets, nil
+}
+
+func closeSockets(sockets []*listen.Socket) error {
+	var all []error
+	for _, s := range sockets {
+		if s != nil {
+			all = append(all, s.Close())
+		}
+	}
+	return errors.Join(all...)
+}
+
+func addresses(sockets []*listen.Socket) []net.Addr {
+	out := make([]net.Addr, len(sockets))
+	for i, s := range sockets {
+		if s != nil {
+			out[i] = s.Addr
+		}
+	}
+	return out
+}
+
+// transports are those that run.
+type transports []*pluginhost.Supervisor
+
+// start runs a transport on its socket. Each has a supervisor of its own: one that fails leaves the others alone.
+func (r *transports) start(ctx context.Context, plugins *pluginhost.Host, t config.Plugin, socket *listen.Socket, store *pluginhost.Storage, station id.Station, api http.Handler) error {
+	spec := pluginhost.Spec{Kind: plugin.Transport, Name: t.Name, Command: t.Command}
+	if socket != nil {
+		spec.Listener = socket.File
+	}
+	s, err := plugins.Supervise(ctx, spec, pluginhost.Use{
+		Up: func(ctx context.Context, p *pluginhost.Plugin) error {
+			boot, err := store.Boot(ctx)
+			if err != nil {
+				return err
+			}
+			c := plugin.Config{Station: station, Boot: boot.Number, Options: t.Options}
+			for _, proxy := range t.Serving.Proxies {
+				c.Proxies = append(c.Proxies, proxy.String())
+			}
+			return p.Configure(ctx, c)
+		},
+		Serve: func(ctx context.Context, p *pluginhost.Plugin) error { return p.Serve(ctx, api) },
+		Down:  func(error) {},
+	})
+	if err == nil {
+		*r = append(*r, s)
+	}
+	return err
+}
+
+// stop ends all at once, each in order: they have the same time for their last calls.
+func (r *transports) stop() {
+	var all sync.WaitGroup
+	for _, s := range *r {
+		all.Go(s.Stop)
+	}
+	all.Wait()
+}

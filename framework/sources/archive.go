@@ -1,0 +1,226 @@
+package sources
+
+import (
+	"archive/tar"
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// An archive of an object that uses modules begins with them, as lib/NAME.lua. What storage exports and
+// imports is the rest: storages know nothing of modules.
+
+// Exporter is the storage that objects are exported from.
+type Exporter interface {
+	Export(ctx context.Context, object id.Object) (io.ReadCloser, error)
+}
+
+// Stored says why there is nothing to export of an object. One whose script was removed still has its data. Errors: errs.NotFound.
+func (o *Objects) Stored(ctx context.Context, object id.Object) error {
+	_, missing := o.Look(object)
+	if missing == nil || isModule(object) {
+		return missing
+	}
+	info, err := o.Dispatch.Info(ctx, object)
+	if err == nil && info.Hash == "" {
+		err = missing
+	}
+	return err
+}
+
+// Export gives an archive of an object. Errors are those of the storage's Export.
+func (o *Objects) Export(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
+	for {
+		uses, modules, err := o.exportModules(ctx, object)
+		if err != nil {
+			return nil, err
+		}
+		r, err := from.Export(ctx, object)
+		if err != nil {
+			return nil, err
+		}
+		now, err := o.headUses(ctx, object)
+		if err == nil && slices.Equal(now, uses) {
+			return exported{io.MultiReader(bytes.NewReader(modules), r), r}, nil
+		}
+		if err = errors.Join(err, r.Close()); err != nil {
+			return nil, err
+		} // else a version with other modules was saved meanwhile
+	}
+}
+
+type exported struct {
+	io.Reader
+	io.Closer
+}
+
+// exportModules gives the modules that the newest version of an object runs with, as the first files of an archive.
+// One that storage has lost is left out: an import asks for it, unless the station there has it.
+func (o *Objects) exportModules(ctx context.Context, object id.Object) ([]storage.Use, []byte, error) {
+	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
+	if err != nil || len(list) == 0 || len(list[0].Uses) == 0 {
+		return nil, nil, err
+	}
+	head, err := o.Store.Version(ctx, object, list[0].Number)
+	if err != nil {
+		return nil, nil, err
+	}
+	_, texts, err := o.modulesOf(ctx, head.Text, head.Uses)
+	if err != nil {
+		return nil, nil, err
+	}
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	for _, name := range slices.Sorted(maps.Keys(texts)) {
+		h := &tar.Header{Name: luahost.ModulePath(name), Mode: 0o600, Size: int64(len(texts[name])), ModTime: time.Unix(0, 0), Format: tar.FormatPAX}
+		if err := w.WriteHeader(h); err != nil {
+			return nil, nil, err
+		}
+		if _, err := w.Write(texts[name]); err != nil {
+			return nil, nil, err
+		}
+	}
+	err = w.Flush()
+	return head.Uses, b.Bytes(), err
+}
+
+// carried is a module of an archive.
+type carried struct {
+	place
+	text []byte
+}
+
+// readModules takes the modules off the front of an archive, and gives the rest of it.
+func readModules(r io.Reader) (modules []carried, rest io.Reader, err error) {
+	const block = 512 // bytes, of which a tar file consists
+	var taken bytes.Buffer
+	files := tar.NewReader(io.TeeReader(r, &taken))
+	for {
+		fill := -taken.Len() & (block - 1) // zeros behind the last module, which are read with the next header
+		taken.Reset()
+		h, err := files.Next()
+		taken.Next(fill)
+		if err != nil || !strings.HasPrefix(h.Name, "lib/") { // whoever reads the rest says what is wrong with it
+			return modules, io.MultiReader(&taken, r), nil //nolint:nilerr // as said above
+		}
+		m, err := readModule(h, files)
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case slices.ContainsFunc(modules, func(other carried) bool { return other.object == m.object }):
+			return nil, nil, badArchive("The archive has the module %s twice.", m.path)
+		case len(modules) == storage.MaxUses:
+			return nil, nil, badArchive("The archive has more than %d modules, which no object uses.", storage.MaxUses)
+		}
+		modules = append(modules, m)
+	}
+}
+
+func readModule(h *tar.Header, r io.Reader) (m carried, err error) {
+	object, module, _ := scriptdir.Name(h.Name) // IsModule has its error
+	m.place = place{object, module, h.Name}
+	switch {
+	case h.Typeflag != tar.TypeReg || !scriptdir.IsModule(h.Name):
+		return m, badArchive("The archive has %q where a module would be: that is a file lib/NAME.lua.", textutil.Clip(h.Name, 64))
+	case h.Size > luahost.MaxSource:
+		return m, importTooLarge("The module %s has %d bytes; a module may have %d.", h.Name, h.Size, luahost.MaxSource)
+	}
+	if m.text, err = io.ReadAll(r); err != nil {
+		err = badArchive("The archive ends within the module %s.", h.Name)
+	}
+	return m, err
+}
+
+// link gives a script the modules of this station, and of the archive those that the station lacks. It notes which of
+// these the script needs, and which others are not the same here. Errors: errs.Source.
+func (e *examiner) link(script *Script) error {
+	script.modules = maps.Clone(script.modules)
+	var lacking []carried
+	var different []string
+	for _, m := range e.modules {
+		switch here, err := e.o.Look(m.object); {
+		case err != nil:
+			if err := luahost.CheckText(m.path, m.text); err != nil {
+				return err
+			}
+			module := luahost.CompileModule(m.module, m.text)
+			if module.Err != nil {
+				return module.Err
+			}
+			script.modules[m.module] = module
+			lacking = append(lacking, m)
+		case here.Path != m.path:
+			return errs.New(errs.Conflict, "module", "%v.", scriptdir.Twice{Object: m.object, Path: m.path, Other: here.Path})
+		case here.Hash != storage.Hash(m.text):
+			different = append(different, m.path)
+		}
+	}
+	err := script.loads()
+	if len(different) > 0 && errs.Is(err, errs.Source) {
+		failed := *errs.From(err)
+		failed.Message = failed.Text() + " (modules of this station that differ from those of the archive: " + strings.Join(different, ", ") + ")"
+		return &failed
+	}
+	e.linked = script.modules
+	e.lacking = slices.DeleteFunc(lacking, func(m carried) bool { return !slices.Contains(script.names, m.module) })
+	e.different = different
+	return err
+}
+
+// addModules saves the modules that an import brings, all before anybody else changes a source.
+func (o *Objects) addModules(ctx context.Context, e *examiner) error {
+	if len(e.lacking) == 0 {
+		return nil
+	}
+	o.linking.Lock()
+	defer o.linking.Unlock()
+	for _, m := range e.lacking {
+		if _, err := o.Look(m.object); err == nil { // somebody has just saved one
+			continue
+		}
+		e.added = append(e.added, m)
+		info, err := o.newest(ctx, m.object)
+		if err == nil {
+			p := o.script(m.path, luahost.Naming(m.module))
+			p.modules = e.linked // others of the archive, which may not be saved yet
+			v := storage.Version{Author: "station", Message: "Imported with " + string(e.object), Hash: storage.Hash(m.text), Text: m.text}
+			_, err = o.install(ctx, m.place, m.edit(info.Head, v), p, false)
+		}
+		if err != nil {
+			return errs.Wrap(errs.Unavailable, "publish.Import", err, "Nothing was imported, since the module %s could not be saved: %s", m.path, errs.From(err).Text())
+		}
+	}
+	o.Folder.Again(e.lacking[0].path, 0) // then scripts that were refused hear of them
+	return nil
+}
+
+// removeModules removes what addModules has saved for an import that failed then.
+func (o *Objects) removeModules(ctx context.Context, added []carried) {
+	for _, m := range added {
+		if _, err := o.Look(m.object); err != nil {
+			continue
+		}
+		if err := o.deleteModule(ctx, m.place, storage.Hash(m.text)); err != nil {
+			o.Log.Error("a module stays of an import that failed", "path", m.path, "error", err)
+		}
+	}
+}
+
+func pathsOf(modules []carried) (paths []string) {
+	for _, m := range modules {
+		paths = append(paths, m.path)
+	}
+	return paths
+}

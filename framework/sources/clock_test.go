@@ -1,0 +1,70 @@
+package sources
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/archive"
+)
+
+const keeping = `function POST() state.incr("n") state.set("gone", 1) files.put("f", "x") end
+function PUT() state.delete("gone") state.incr("n") files.put("f", "y") end
+function DELETE() files.delete("f") end
+function GET() return tostring(state.get("n")) end`
+
+// TestClockThatWasAhead: a station whose clock was wrong once goes on, what it exports
+// then is imported everywhere, and no clock stays ahead.
+func TestClockThatWasAhead(t *testing.T) {
+	const year = 365 * 24 * time.Hour
+	call := func(b *bench, method string) {
+		t.Helper()
+		_, err := b.Dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: method, RequestID: "r"})
+		b.must(err)
+	}
+	from := newBench(t, "a.lua", keeping, "late.lua", keeping)
+	from.end()
+	from.ahead = year
+	from.start()
+	call(from, "POST")
+	from.ahead = 0 // it is set right while the station runs
+	call(from, "PUT")
+	from.restart()
+	call(from, "PUT")
+	call(from, "DELETE")
+	call(from, "POST")
+	from.expect("a", "4")
+
+	to := newBench(t)
+	_, err := to.importAs("a", from.export("a"))
+	to.must(err)
+	to.expect("a", "4")
+	call(to, "PUT")
+	call(to, "DELETE")
+	to.restart()
+	call(to, "POST")
+	to.expect("a", "6")
+
+	for _, b := range []*bench{from, to} { // what is new has the right time
+		b.save("new.lua", keeping)
+		b.expect("new", "nil")
+		_, err := b.Dispatch.Invoke(t.Context(), model.Call{Object: "new", Method: "POST", RequestID: "r"})
+		b.must(err)
+		seen := stamps{unpack: unpack{map[string][]string{}}}
+		b.must(archive.Read(bytes.NewReader(b.export("new")), &seen))
+		if limit := hlc.At(time.Now().Add(hlc.MaxAhead)); len(seen.all) == 0 || seen.all[0] > limit {
+			t.Errorf("the stamps of an object that is new are of %v", seen.all)
+		}
+	}
+}
+
+// stamps collects those of an archive's keys.
+type stamps struct {
+	unpack
+	all []hlc.Time
+}
+
+func (s *stamps) State(c storage.StateChange) error { s.all = append(s.all, c.Stamp.Time); return nil }

@@ -1,0 +1,240 @@
+package sources
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// History gives source versions between two numbers that other stations have, see framework/cluster.Answers.
+type History func(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error)
+
+const (
+	// missedTime is how long a station waits for versions that nobody has yet: the station on which one
+	// was saved may still be storing it.
+	missedTime  = time.Second
+	aloneTime   = 5 * time.Second      // the same if no other station answers, as when all of them start
+	followPause = 5 * time.Millisecond // between two looks at whether an object is in line
+	manyBytes   = 1 << 20              // of texts that are sent at once, about
+)
+
+// catchUp brings an object to where a new source of it begins, if this station has missed what came
+// before: it ends the lives of which the registry says that they are over, and stores the versions between.
+func (o *Objects) catchUp(ctx context.Context, s registry.Source) error {
+	if o.Registry == nil {
+		return nil
+	}
+	if err := o.Registry.KeepHome(s.Object); err != nil {
+		return err
+	}
+	info, err := o.Dispatch.Info(ctx, s.Object)
+	for n := kernel.LifeOf(info.Incarnation); err == nil && n < s.Life; n++ {
+		err = o.Dispatch.Delete(ctx, s.Object)
+	}
+	if err != nil {
+		return err
+	}
+	head, newest := max(info.Head, s.Earlier), s.Version.Number
+	for began := time.Now(); head+1 < newest; {
+		missed, err := o.History(ctx, s.Object, head, newest)
+		late := time.Since(began) > missedTime && err == nil || time.Since(began) > aloneTime
+		for _, v := range missed {
+			if v.Number != head+1 && head > 0 && !late { // those before the present life are gone
+				break
+			}
+			if err := o.Dispatch.Publish(ctx, kernel.Publication{Object: s.Object, Version: v}); err != nil {
+				return err
+			}
+			head = v.Number
+		}
+		pause := followPause
+		if err != nil {
+			pause = missedTime / 10
+		}
+		if late && len(missed) == 0 { // without them it goes on: the newest one counts
+			if err != nil {
+				o.Log.Warn("older versions of an object are missing on this station", "object", s.Object, "after", head, "before", newest, "error", err)
+			}
+			return nil
+		}
+		if head+1 < newest && !sleep(ctx, pause) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}
+
+// VersionsBetween answers the History of another station.
+func (o *Objects) VersionsBetween(ctx context.Context, object id.Object, after, before uint64) (all []storage.Version, err error) {
+	var numbers []uint64
+	err = kernel.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
+		if after < v.Number && v.Number < before {
+			numbers = append(numbers, v.Number)
+		}
+		return v.Number <= after
+	})
+	for size := 0; err == nil && len(numbers) > 0 && size < manyBytes; numbers = numbers[:len(numbers)-1] {
+		var v storage.Version
+		v, err = o.Store.Version(ctx, object, numbers[len(numbers)-1])
+		all, size = append(all, v), size+len(v.Text)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return all, nil
+}
+
+// AwaitVersion waits until this station runs a version of an object, or a later one; 0 if the object is deleted.
+func (o *Objects) AwaitVersion(ctx context.Context, object id.Object, version uint64) {
+	for {
+		s, err := o.Look(object)
+		if version == 0 && err != nil || version > 0 && err == nil && s.Version >= version || !sleep(ctx, followPause) {
+			return
+		}
+	}
+}
+
+// follow brings objects in line with the registry as that changes, until ctx ends.
+func (o *Objects) follow(ctx context.Context) {
+	open := map[id.Object]registry.Source{} // that are not in line yet
+	for ctx.Err() == nil {
+		wait, stop := ctx, func() {}
+		if len(open) > 0 {
+			wait, stop = context.WithTimeout(ctx, retryPause)
+		}
+		changed, _ := o.Registry.Changed(wait) // the error is that of wait
+		stop()
+		for _, s := range changed {
+			open[s.Object] = s
+		}
+		var mu sync.Mutex
+		for _, modules := range []bool{true, false} { // no object is live without them
+			some := slices.DeleteFunc(slices.Collect(maps.Values(open)), func(s registry.Source) bool { return isModule(s.Object) != modules })
+			_ = together(ctx, some, func(ctx context.Context, s registry.Source) error { // the error is that of ctx
+				if err := o.followOne(ctx, s); err != nil {
+					o.Log.Warn("the newest source of an object is not live here yet", "object", s.Object, "version", s.Version.Number, "error", err)
+					return nil
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				delete(open, s.Object)
+				return nil
+			})
+		}
+	}
+}
+
+// followOne brings one object or module in line with its newest source.
+func (o *Objects) followOne(ctx context.Context, s registry.Source) error {
+	at := placeOf(s.Object, s.Path)
+	if served, err := o.Look(s.Object); err == nil {
+		if !s.Deleted && !s.Removed && served.Version == s.Version.Number && served.Hash == s.Version.Hash {
+			return nil
+		}
+		at = placeOf(s.Object, served.Path)
+	}
+	defer o.lock(at)()
+	if err := o.free(s.Object); err != nil {
+		return err
+	}
+	if now, _ := o.Registry.Source(s.Object); now.Life != s.Life || now.Version.Number != s.Version.Number || now.Removed != s.Removed {
+		return nil // a newer one is on its way
+	}
+	info, err := o.Dispatch.Info(ctx, s.Object)
+	switch {
+	case err != nil:
+		return err
+	case s.Removed:
+		return o.followRemoval(ctx, at, s)
+	case s.Deleted && kernel.LifeOf(info.Incarnation) < s.Life:
+		if err := o.removeStored(ctx, at); err != nil {
+			return err
+		}
+		return o.end(ctx, at)
+	case s.Deleted, info.Head > s.Version.Number: // this station has just published a newer one
+		return nil
+	}
+	sameText := info.Working > 0 && info.Working == info.Head && info.Hash == s.Version.Hash && o.Folder.Has(at.path) // only its modules have changed
+	return o.enact(ctx, at, s, nil, sameText)
+}
+
+// followRemoval takes an object or module out of service whose script somebody has removed.
+func (o *Objects) followRemoval(ctx context.Context, at place, s registry.Source) error {
+	if err := o.catchUp(ctx, s); err != nil {
+		return err
+	}
+	if err := o.Dispatch.Publish(ctx, kernel.Publication{Object: at.object, Version: storage.Version(s.Version)}); err != nil {
+		return err
+	}
+	if err := o.removeStored(ctx, at); err != nil {
+		return err
+	}
+	o.remove(at)
+	return nil
+}
+
+// removeStored removes the file of an object that somebody has removed or deleted on another station. A text that is no
+// version of it stays: it is an edit that only this file has.
+func (o *Objects) removeStored(ctx context.Context, at place) error {
+	file, unread := o.Folder.Read(at.path)
+	if unread == nil {
+		number, err := o.numberOf(ctx, at.object, file.Hash)
+		if err != nil {
+			return err
+		}
+		if number == 0 {
+			o.leave(at, "somebody has removed it on another station, and it was edited here")
+			return nil
+		}
+	}
+	return o.removeFile(at.path, file, unread)
+}
+
+// adoptAll tells the registry of the sources that this station had before it was in a cluster, and of those that the
+// registry has forgotten.
+func (o *Objects) adoptAll(ctx context.Context) {
+	all := o.Logged()
+	modules := slices.DeleteFunc(slices.Clone(all), func(object id.Object) bool { return !isModule(object) })
+	objects := slices.DeleteFunc(all, isModule)
+	for _, object := range append(modules, objects...) { // no object is live without its modules
+		for s, err := o.Look(object); err == nil && s.Version > 0; s, err = o.Look(object) {
+			head, known := o.Registry.Source(object)
+			if known && s.Version <= head.Version.Number {
+				break
+			}
+			err := o.share(ctx, placeOf(object, s.Path))
+			if err == nil && head.Deleted { // it was imported after that, and is known now; or it is about to be deleted here
+				break
+			}
+			if err != nil && ctx.Err() == nil {
+				o.Log.Warn("the cluster does not know all objects of this station yet", "error", err)
+			}
+			if err != nil && !sleep(ctx, retryPause) {
+				return
+			}
+		}
+	}
+}
+
+// share tells the cluster of an object that this station has, and that so has its home here.
+func (o *Objects) share(ctx context.Context, at place) error {
+	if o.Registry == nil {
+		return nil
+	}
+	info, err := o.Dispatch.Info(ctx, at.object)
+	if err != nil {
+		return err
+	}
+	v, err := o.Store.Version(ctx, at.object, info.Head)
+	if err != nil {
+		return err
+	}
+	return o.Registry.Adopt(ctx, registry.Source{Object: at.object, Path: at.path, Life: kernel.LifeOf(info.Incarnation), Version: registry.Version(v)})
+}

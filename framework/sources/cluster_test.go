@@ -1,0 +1,460 @@
+package sources
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/cluster/clustertest"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/hlc"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/archive"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// stations starts stations of one cluster, each with a folder of its own. The first has founded
+// it, with these scripts.
+func stations(t *testing.T, shared *clustertest.Memory, n int, files ...string) []*bench {
+	t.Helper()
+	all := new(atomic.Pointer[[]*bench])
+	all.Store(&[]*bench{})
+	memberOf(t, shared, all, files...)
+	for range n - 1 {
+		memberOf(t, shared, all)
+	}
+	return *all.Load()
+}
+
+// memberOf starts one more station, which has these scripts.
+func memberOf(t *testing.T, shared *clustertest.Memory, all *atomic.Pointer[[]*bench], files ...string) *bench {
+	t.Helper()
+	testenv.Parallel(t)
+	b := &bench{
+		t: t, dir: t.TempDir(), memory: storagetest.NewMemory(), log: &lockedLog{}, limits: quickLimits(), end: func() {},
+		station: id.Station(fmt.Sprint("s", len(*all.Load())+1)), cluster: shared.Station(), members: all,
+	}
+	for i := 0; i < len(files); i += 2 {
+		b.write(files[i], files[i+1])
+	}
+	now := append(slices.Clone(*all.Load()), b)
+	all.Store(&now)
+	b.start()
+	t.Cleanup(func() { b.end() })
+	return b
+}
+
+// askOthers does what framework/cluster.Node's Versions does.
+func (b *bench) askOthers(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error) {
+	if s, _ := b.Registry.Source(object); after < s.Earlier { // a station may still have them
+		b.t.Errorf("%s asks for versions of %s that were deleted, from %d on", b.station, object, after+1)
+	}
+	found := map[uint64]storage.Version{}
+	alone := true
+	for _, other := range *b.members.Load() {
+		running := other.present.Load()
+		if other == b || running == nil {
+			continue
+		}
+		alone = false
+		versions, err := running.VersionsBetween(ctx, object, after, before)
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range versions {
+			found[v.Number] = v
+		}
+	}
+	if alone {
+		return nil, errors.New("no other station answers")
+	}
+	return slices.SortedFunc(maps.Values(found), func(a, b storage.Version) int { return cmp.Compare(a.Number, b.Number) }), nil
+}
+
+// has waits until the files of objects hold their newest versions.
+func (b *bench) has(objects ...id.Object) {
+	b.t.Helper()
+	for _, object := range objects {
+		b.until("the file of "+string(object)+" is up to date", func() bool {
+			info := b.info(object)
+			return info.Hash != "" && info.Working == info.Head
+		})
+	}
+}
+
+// What is saved on one station is live on all: as a file, over HTTP, as a rollback.
+func TestCodeIsOne(t *testing.T) {
+	s := stations(t, clustertest.NewMemory(), 3, "a.lua", returns("one"))
+	everywhere := func(object id.Object, want string) {
+		t.Helper()
+		for _, b := range s {
+			b.expect(object, want)
+		}
+	}
+	everywhere("a", "one")
+	s[1].has("a")
+	s[1].save("a.lua", returns("two"))
+	everywhere("a", "two")
+	s[2].must(s[2].put("a", returns("three")))
+	everywhere("a", "three")
+	s[0].save("sub/b.lua", returns("b"))
+	everywhere("sub_b", "b")
+	for _, b := range s {
+		b.until("the files hold the newest versions", func() bool {
+			one, err1 := os.ReadFile(b.path("a.lua"))
+			two, err2 := os.ReadFile(b.path("sub/b.lua"))
+			return err1 == nil && err2 == nil && string(one) == returns("three") && string(two) == returns("b")
+		})
+	}
+	s[1].must(s[1].Delete(t.Context(), "a", ""))
+	everywhere("a", "not_found")
+	for _, b := range s {
+		b.until("the file is gone", func() bool { _, err := os.Stat(b.path("a.lua")); return os.IsNotExist(err) })
+	}
+	s[2].save("a.lua", returns("again"))
+	everywhere("a", "again")
+	for _, b := range s {
+		b.wantVersions("sub_b", returns("b"))
+		if info := b.info("a"); info.Head != 4 {
+			t.Errorf("version %d of a serves, want 4", info.Head)
+		}
+	}
+}
+
+// A copy whose data was reset keeps its source versions and its life, and follows the registry on.
+func TestResetCopy(t *testing.T) {
+	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("one"))
+	b := s[1]
+	b.expect("a", "one")
+	s[0].save("a.lua", returns("two"))
+	b.expect("a", "two")
+	b.has("a")
+	reset := func() {
+		t.Helper()
+		_, err := b.Dispatch.Yield(t.Context(), "a")
+		b.must(err)
+		b.must(b.Dispatch.Reset(t.Context(), "a"))
+		b.Dispatch.Open("a", 1)
+	}
+	reset()
+	b.expect("a", "two")
+	b.end()
+	b.start()
+	b.expect("a", "two")
+	b.wantVersions("a", returns("one"), returns("two"))
+
+	// A crash may leave a reset with the first versions alone: the others come back.
+	info := b.info("a")
+	first, err := b.Store.Version(t.Context(), "a", 1)
+	b.must(err)
+	b.must(b.Store.(frail).Storage.Commit(t.Context(), []storage.Commit{{
+		Object: "a", Incarnation: info.Incarnation + 1<<32, Sequence: info.Sequence + 1, Stamp: hlc.Stamp{Time: 1, Station: "s2"}, Version: &first, Position: 1,
+	}})[0])
+	b.end()
+	b.start()
+	b.expect("a", "two")
+	b.until("both versions are stored", func() bool { return len(b.versions("a")) == 2 })
+
+	s[0].save("a.lua", returns("three"))
+	b.expect("a", "three")
+	reset()
+	s[0].must(s[0].Delete(t.Context(), "a", ""))
+	b.expect("a", "not_found")
+	s[0].save("a.lua", returns("again"))
+	b.expect("a", "again")
+	if life := kernel.LifeOf(b.info("a").Incarnation); life != 2 {
+		t.Errorf("it is in its life %d, want 2", life)
+	}
+}
+
+// A file that is copied to all stations at once makes one version, and so does a module.
+func TestSameFileOnAllStations(t *testing.T) {
+	s := stations(t, clustertest.NewMemory(), 3, "lib/m.lua", "return 'one'", "a.lua", "local m = require 'm'\nfunction GET() return m end")
+	for round, text := range []string{"two", "three"} {
+		var all sync.WaitGroup
+		for _, b := range s {
+			b.expect("a", []string{"one", "two"}[round])
+			b.has("a", "lib_m")
+		}
+		for _, b := range s {
+			all.Go(func() {
+				b.write("lib/m.lua", "return '"+text+"'")
+				b.write("b.lua", returns(text))
+			})
+		}
+		all.Wait()
+		for _, b := range s {
+			b.expect("a", text)
+			b.expect("b", text)
+		}
+	}
+	for _, b := range s {
+		b.rest()
+		for object, want := range map[id.Object]uint64{"lib_m": 3, "a": 3, "b": 2} {
+			if info := b.info(object); info.Head != want {
+				t.Errorf("%s has version %d of %s, want %d", b.station, info.Head, object, want)
+			}
+		}
+	}
+}
+
+// A station that was away is brought up to date, and publishes nothing that is old.
+func TestOldFilesChangeNothing(t *testing.T) {
+	shared := clustertest.NewMemory()
+	s := stations(t, shared, 2, "a.lua", returns("one"), "b.lua", returns("b"), "c.lua", returns("c"))
+	for _, b := range s {
+		b.expect("a", "one")
+		b.expect("b", "b")
+		b.expect("c", "c")
+		b.has("a", "b", "c")
+	}
+	s[1].end()
+	s[0].must(s[0].put("a", returns("two")))
+	s[0].must(s[0].Delete(t.Context(), "b", ""))
+	s[1].must(os.Remove(s[1].path("c.lua")))
+	s[1].start()
+	s[1].expect("a", "two")
+	s[1].expect("b", "not_found")
+	s[1].expect("c", "c")
+	s[1].end() // and once more, with the files of last month
+	s[1].write("a.lua", returns("one"))
+	s[1].write("b.lua", returns("b"))
+	s[1].start()
+	s[1].until("the file of a is up to date", func() bool { return s[1].file("a.lua") == returns("two") })
+	s[1].until("it says what to do with that of b", func() bool { return strings.Contains(s[1].log.String(), "save it again") })
+	for _, b := range s {
+		b.rest()
+		b.expect("a", "two")
+		b.expect("b", "not_found")
+		b.wantVersions("a", returns("one"), returns("two"))
+	}
+	s[1].save("b.lua", returns("b"))
+	s[0].expect("b", "b")
+}
+
+// Without a leader a save is refused, an edited file waits, and nothing holds up a start or a call.
+func TestNoLeader(t *testing.T) {
+	shared := clustertest.NewMemory()
+	s := stations(t, shared, 2, "a.lua", returns("one"))
+	s[1].expect("a", "one")
+	s[1].has("a")
+	shared.SetLeader(false)
+	if err := s[1].put("a", returns("two")); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("a save without a leader: %v", err)
+	}
+	if err := s[1].Delete(t.Context(), "a", ""); !errs.Is(err, errs.Unavailable) {
+		t.Errorf("a deletion without a leader: %v", err)
+	}
+	s[1].save("a.lua", returns("three"))
+	s[1].until("the edit is pending", func() bool { return s[1].troubleOf("a").Kind == model.Pending })
+	s[1].expect("a", "one")
+	s[1].end()
+	s[1].start()
+	s[1].expect("a", "one")
+	shared.SetLeader(true)
+	for _, b := range s {
+		b.expect("a", "three")
+		b.wantVersions("a", returns("one"), returns("three"))
+	}
+}
+
+// Saves on several stations at once follow each other, and no station lacks a version.
+func TestSavesAtOnce(t *testing.T) {
+	s := stations(t, clustertest.NewMemory(), 3, "a.lua", returns("first"))
+	for _, b := range s {
+		b.expect("a", "first")
+	}
+	const saves = 20
+	var all sync.WaitGroup
+	for _, b := range s {
+		all.Go(func() {
+			for n := range saves {
+				if err := b.put("a", returns(string(b.station)+" "+string(rune('a'+n)))); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	all.Wait()
+	s[0].must(s[0].put("a", returns("last")))
+	want := s[0].versions("a")
+	if len(want) != 3*saves+2 {
+		t.Errorf("there are %d versions, want %d", len(want), 3*saves+2)
+	}
+	for _, b := range s {
+		b.expect("a", "last")
+		b.wantVersions("a", want...)
+	}
+}
+
+// An object that is imported has its home where its data is, and its code everywhere.
+func TestImportIntoACluster(t *testing.T) {
+	s := stations(t, clustertest.NewMemory(), 2, "lib/m.lua", "return 'here'")
+	other := newBench(t, "lib/m.lua", "return 1", "a.lua", "local m = require 'm'\nfunction GET() return m end")
+	other.expect("a", "1")
+	other.save("lib/m.lua", "return 'there'")
+	other.expect("a", "there")
+	archive, err := other.Store.(frail).Export(t.Context(), "a")
+	other.must(err)
+	s[1].expect("lib_m", "not_found") // a module is no object
+	s[1].has("lib_m")
+	done, err := s[1].Import(t.Context(), s[1].Store.(frail), "b", archive)
+	if err != nil || done.Version != 3 {
+		t.Fatalf("imported as %+v, %v", done, err)
+	}
+	for _, b := range s {
+		b.expect("b", "here")
+		if home := b.Registry.Home("b"); home != "s2" {
+			t.Errorf("its home is %q", home)
+		}
+	}
+}
+
+// A deleted object that is imported is back on all stations with its versions, also on one that was away and on one that never had it.
+func TestImportOfADeletedObjectIntoACluster(t *testing.T) {
+	shared := clustertest.NewMemory()
+	s := stations(t, shared, 3, "a.lua", returns("one"))
+	s[1].expect("a", "one")
+	s[1].must(s[1].put("a", returns("two")))
+	for _, b := range s {
+		b.expect("a", "two")
+		b.has("a")
+	}
+	whole := s[0].export("a")
+	s[2].end()
+	s[0].must(s[0].put("a", returns("three"))) // which the last one misses
+	s[0].must(s[0].Delete(t.Context(), "a", ""))
+	s[1].expect("a", "not_found")
+	s[2].start()
+	s = append(s, memberOf(t, shared, s[0].members))
+	for round, b := range []*bench{s[1], s[2], s[3]} {
+		version := uint64(5 + 2*round)
+		done, err := b.importAs("a", whole)
+		if err != nil || done.Version != version {
+			t.Fatalf("%s imports %+v, %v, want version %d", b.station, done, err, version)
+		}
+		l, _ := b.Registry.Line("a")
+		if at := kernel.PositionOf(b.info("a")); l.Home != b.station || !l.Open() || at.Epoch() != l.Epoch || l.Born != l.Epoch {
+			t.Errorf("the copy is at %v, and its line is %+v", at, l)
+		}
+		for _, b := range s {
+			b.until("it follows the import", func() bool {
+				info := b.info("a")
+				return info.Head == version && kernel.LifeOf(info.Incarnation) == uint64(2+round)
+			})
+			b.expect("a", "two")
+			b.has("a")
+			b.wantVersions("a", returns("one"), returns("two"))
+		}
+		s[0].must(s[0].Delete(t.Context(), "a", ""))
+		for _, b := range s {
+			b.expect("a", "not_found")
+		}
+	}
+}
+
+// If a station is killed after storage has an import, it tells the cluster of that when it starts.
+func TestKilledAfterAnImportIntoACluster(t *testing.T) {
+	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("one"))
+	s[1].expect("a", "one")
+	whole := s[1].export("a")
+	s[1].must(s[1].Delete(t.Context(), "a", ""))
+	s[0].expect("a", "not_found")
+	l, _ := s[1].Registry.Line("a")
+	after := kernel.After(s[1].info("a"), 2, l.Epoch+1)
+	var archived bytes.Buffer
+	s[1].must(archive.WriteAfter(&archived, after))
+	archived.Write(whole)
+	_, err := s[1].Store.(frail).Import(t.Context(), "a", &archived)
+	s[1].must(err)
+	s[1].end()
+	s[1].start()
+	for _, b := range s {
+		b.expect("a", "one")
+		b.wantVersions("a", returns("one"))
+	}
+}
+
+// A station that joins has the older versions too, and one that was away gets those that it missed.
+func TestHistory(t *testing.T) {
+	shared := clustertest.NewMemory()
+	s := stations(t, shared, 2, "a.lua", returns("1"))
+	s[1].expect("a", "1")
+	s[1].end()
+	want := []string{returns("1")}
+	for n := range 5 {
+		want = append(want, returns(string(rune('2'+n))))
+		s[0].must(s[0].put("a", want[len(want)-1]))
+	}
+	s[1].start()
+	for _, b := range append(s, memberOf(t, shared, s[0].members)) {
+		b.expect("a", "6")
+		b.wantVersions("a", want...)
+	}
+}
+
+// A station that was away starts before the others, and waits for the versions that it missed.
+func TestHistoryOfAllThatStart(t *testing.T) {
+	s := stations(t, clustertest.NewMemory(), 2, "a.lua", returns("1"))
+	s[1].expect("a", "1")
+	s[1].end()
+	s[0].must(s[0].put("a", returns("2")))
+	s[0].must(s[0].put("a", returns("3")))
+	s[0].end()
+	var started sync.WaitGroup
+	started.Go(s[1].start)
+	time.Sleep(100 * time.Millisecond)
+	s[0].start()
+	started.Wait()
+	s[1].expect("a", "3")
+	s[1].wantVersions("a", returns("1"), returns("2"), returns("3"))
+}
+
+// What a station has when it joins stays its own.
+func TestJoinWithScripts(t *testing.T) {
+	shared := clustertest.NewMemory()
+	first := stations(t, shared, 1, "a.lua", returns("one"), "same.lua", returns("same"))[0]
+	b := memberOf(t, shared, first.members, "a.lua", returns("mine"), "b.lua", returns("b"), "same.lua", returns("same"))
+	b.expect("a", "one")
+	b.expect("same", "same")
+	b.until("the file is in conflict", func() bool { return b.troubleOf("a").Kind == model.Conflict })
+	b.until("the other one is not published", func() bool { return strings.Contains(b.log.String(), "joined its cluster: save it again") })
+	if got := b.file("a.lua"); got != returns("mine") {
+		t.Errorf("the file holds %q", got)
+	}
+	first.expect("a", "one")
+	first.expect("b", "not_found")
+	b.save("b.lua", returns("b"))
+	first.expect("b", "b")
+	first.wantVersions("a", returns("one"))
+}
+
+// TestLogOfAJoin: the log of a station says what is saved while it runs, and no more.
+func TestLogOfAJoin(t *testing.T) {
+	shared := clustertest.NewMemory()
+	first := stations(t, shared, 1, "a.lua", returns("one"), "lib/m.lua", "return 1")[0]
+	first.has("a", "lib_m")
+	b := memberOf(t, shared, first.members)
+	b.expect("a", "one")
+	b.has("a", "lib_m")
+	if log := b.log.String(); strings.Contains(log, "is live") {
+		t.Errorf("the log names what the station has found:\n%s", log)
+	}
+	first.save("b.lua", returns("b"))
+	b.expect("b", "b")
+	b.until("the log names it", func() bool { return strings.Contains(b.log.String(), `"script is live" object=b `) })
+}

@@ -1,0 +1,154 @@
+package sources
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"slices"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Delete ends an object whose newest version has the hash ifMatch, or any if that is empty. It removes the script's file
+// first: whoever finds the file missing knows from what is stored whether it has to come back. Errors are those of
+// kernel.Host's Delete.
+func (o *Objects) Delete(ctx context.Context, object id.Object, ifMatch string) error {
+	if s, err := o.Look(object); err == nil && s.Script == nil {
+		return o.deleteModule(ctx, placeOf(object, s.Path), ifMatch)
+	}
+	defer o.lock(place{object: object})()
+	if err := o.free(object); err != nil {
+		return err
+	}
+	s, missing := o.Look(object)
+	info, err := o.Dispatch.Info(ctx, object)
+	switch {
+	case err != nil:
+		return err
+	case missing != nil && (info.Hash == "" || isModule(object)): // neither a script nor a version, or a module that was deleted
+		return missing
+	case ifMatch != "" && ifMatch != info.Hash:
+		return otherVersion(object, info)
+	}
+	at := place{object: object, path: s.Path}
+	if missing != nil {
+		at.path = string(object) + ".lua"
+	}
+	if o.Registry == nil {
+		if err := o.foretell(ctx, at, info); err != nil {
+			return err
+		}
+		if err := o.removeSeen(ctx, at, info); err != nil {
+			return err
+		}
+		return o.end(ctx, at)
+	}
+	if err := o.Registry.Delete(ctx, object, info.Head); err != nil {
+		return err
+	}
+	err = o.removeSeen(ctx, at, info)
+	if err == nil {
+		err = o.end(ctx, at)
+	}
+	if err != nil {
+		return errs.Wrap(errs.Unknown, "publish", err, "The object is deleted in the cluster, but this station could not store that yet.")
+	}
+	return nil
+}
+
+func otherVersion(object id.Object, info storage.ObjectInfo) error {
+	return errs.New(errs.Precondition, "", "The newest version of %q is %d, and not the one that was to be deleted: look at it first.", object, info.Head)
+}
+
+// deleteModule removes a module and its file. Its versions stay: objects run with them.
+func (o *Objects) deleteModule(ctx context.Context, at place, ifMatch string) error {
+	defer o.lock(at)()
+	defer o.Folder.Again(at.path, 0) // then objects hear of it
+	info, err := o.Dispatch.Info(ctx, at.object)
+	if err == nil && ifMatch != "" && ifMatch != info.Hash {
+		err = otherVersion(at.object, info)
+	}
+	if err == nil {
+		err = o.withdraw(ctx, at, info)
+	}
+	if err == nil {
+		err = o.removeSeen(ctx, at, info)
+	}
+	if err == nil {
+		o.modules.edited = true
+		o.remove(at)
+	}
+	return err
+}
+
+// withdraw has the other stations of a cluster take an object or module out of service. All that is stored of it stays.
+func (o *Objects) withdraw(ctx context.Context, at place, info storage.ObjectInfo) error {
+	if o.Registry == nil || info.Hash == "" {
+		return nil
+	}
+	head, err := o.Store.Version(ctx, at.object, info.Head)
+	if err != nil {
+		return err
+	}
+	return o.Registry.Remove(ctx, at.object, head)
+}
+
+// foretell makes a version of an object that its file does not hold. If the station is killed before the deletion is
+// stored, or storage refuses that, the file is behind and comes back. In a cluster all missing files do.
+func (o *Objects) foretell(ctx context.Context, at place, info storage.ObjectInfo) error {
+	s, _ := o.Look(at.object) // storage may be down
+	if info.Hash == "" || info.Working != info.Head || s.Version != info.Head || s.Hash != info.Hash {
+		return nil // a version that does not serve brings no file back
+	}
+	e := at.edit(info.Head, storage.Version{Hash: info.Hash, Text: s.Text, Uses: s.uses})
+	e.Version.Number, e.Version.Author, e.Version.Message = info.Head+1, "station", "Before the deletion"
+	return o.Dispatch.Publish(ctx, kernel.Publication{Object: at.object, Version: e.Version})
+}
+
+// end ends the life of an object on this station, whose file is removed.
+func (o *Objects) end(ctx context.Context, at place) error {
+	// The file comes back if the object stays, a text may have been saved meanwhile, or another script wait for the id.
+	defer o.Folder.Again(at.path, 0)
+	if err := o.Dispatch.Delete(ctx, at.object); err != nil {
+		return err
+	}
+	o.drop(at.object)
+	o.Dispatch.Drop(at.object)
+	o.untrouble(at)
+	o.Log.Info("object was deleted", "object", at.object, "path", at.path)
+	return nil
+}
+
+// removeSeen removes the file of an object that is deleted here. A text that this station has not looked at yet stays: it
+// was saved meanwhile. info is how the object was before the deletion.
+func (o *Objects) removeSeen(ctx context.Context, at place, info storage.ObjectInfo) error {
+	held, err := o.held(ctx, info)
+	if err != nil {
+		return err
+	}
+	file, unread := o.Folder.Read(at.path)
+	o.mu.RLock()
+	seen := []string{info.Hash, held, o.troubles[at.object].Hash, o.unsure[at.object]}
+	o.mu.RUnlock()
+	if unread == nil && !slices.Contains(seen, file.Hash) {
+		return nil
+	}
+	return o.removeFile(at.path, file, unread)
+}
+
+// removeFile removes a file that holds what was read of it. err is why it could not be read.
+func (o *Objects) removeFile(path string, file scriptdir.Script, err error) error {
+	if err == nil {
+		err = o.Folder.Remove(path, file.Text)
+	}
+	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, scriptdir.ErrChanging) || errors.Is(err, scriptdir.ErrNotReplaced) {
+		return nil
+	}
+	e := errs.New(errs.Unavailable, "file_in_the_way", "The file %s cannot be removed, so the object was not deleted; the station's log says why.", path)
+	e.Op, e.Err = "publish.Delete", err
+	return e
+}

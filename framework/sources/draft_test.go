@@ -1,0 +1,137 @@
+package sources
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// draft gives what GET of a draft answers, or why it would not be saved.
+func (b *bench) draft(object id.Object, text string, files map[string]string) string {
+	b.t.Helper()
+	s, err := b.Draft(b.t.Context(), model.Publication{Object: object, Text: []byte(text), Files: files})
+	if err != nil {
+		return errs.From(err).Text()
+	}
+	vm, err := s.Script.Load(nil)
+	b.must(err)
+	defer vm.Close()
+	r, err := vm.Call(b.t.Context(), kernel.NewScratch(b.limits), luahost.Request{Call: model.Call{Object: object, Method: "GET"}})
+	b.must(err)
+	return string(r.Body)
+}
+
+// A draft runs with what a save would give it, or says what a save would say. It changes nothing.
+func TestDraft(t *testing.T) {
+	b := newBench(t, "a/shop.lua", shows("one", "page.html"), "a/shop/page.html", "page", "a/shop/new.css", "css",
+		"lib/m.lua", "return 'module'", "lib/unused.css", "unused", "lib/latin.css", "caf\xe9",
+		"site.lua", "object = { host = 'shop.example.com', access = 'public' }\n"+returns("site"))
+	b.expect("a_shop", "one page")
+	b.awaitSite("shop.example.com", "site")
+	b.rest()
+	before := b.Logged()
+	taken := "object = { host = 'shop.example.com', access = 'public' }"
+	for _, x := range []struct {
+		object id.Object
+		text   string
+		files  map[string]string
+		want   string
+	}{
+		{"a_shop", shows("two", "page.html"), nil, "two page"},
+		{"a_shop", shows("two", "page.html"), map[string]string{"page.html": "sent"}, "two sent"},
+		{"a_shop", shows("two", "new.css"), nil, "two css"},
+		{"a_shop", shows("two", "lib/unused.css"), nil, "two unused"},
+		{"a_shop", "local m = require 'm'\nfunction GET() return m end", nil, "module"},
+		{"new", shows("new", "page.html"), map[string]string{"page.html": "sent"}, "new sent"},
+		{"site", taken + returns("draft"), nil, "draft"},
+
+		{"a_shop", broken, nil, "a/shop.lua:2: syntax error near 'end'"},
+		{"a_shop", "local x = 1\nerror('no')", nil, "a/shop.lua:2: no"},
+		{"a_shop", "", nil, "a/shop.lua: the script is empty"},
+		{"a_shop", shows("two", "lib/latin.css"), nil, "lib/latin.css is no text in UTF-8: line 1 has the byte 0xe9"},
+		{"a_shop", shows("two", "none.css"), nil, "a/shop.lua:1: there is no file a/shop/none.css in the scripts folder"},
+		{"a_shop", returns("two"), map[string]string{"x.css": "x"}, `The script does not embed the file "x.css" from its own folder: leave it out.`},
+		{"a_shop", taken, nil, "a/shop.lua:1: `object.host` has shop.example.com, which is a name of the object site already; take it out of one of the two"},
+		{"lib_m", "return 'new'", nil, `"lib_m" is a module: change its file lib/m.lua.`},
+	} {
+		if got := b.draft(x.object, x.text, x.files); got != x.want {
+			t.Errorf("%s %q:\ngot  %s\nwant %s", x.object, x.text, got, x.want)
+		}
+	}
+	b.save("lib/unused.css", "nobody embeds it")
+	b.rest()
+	if d := cmp.Diff(before, b.Logged()); d != "" {
+		t.Errorf("drafts changed what is in service (-before +after):\n%s", d)
+	}
+	b.expect("a_shop", "one page")
+	b.wantVersions("site", "object = { host = 'shop.example.com', access = 'public' }\n"+returns("site"))
+	if got := b.file("a/shop.lua"); got != shows("one", "page.html") {
+		t.Errorf("the file holds %q", got)
+	}
+}
+
+// A new script may lie in a folder, as its author says. A path that does not fit says why, and nothing is written.
+func TestPathOfNewScript(t *testing.T) {
+	b := newBench(t, "there/already.lua", returns("there"), "a_waiting.lua", "", "a/folder.txt", "x")
+	b.expect("there_already", "there")
+	outside := t.TempDir()
+	b.must(os.Symlink(outside, b.path("away")))
+	put := func(object id.Object, path string) error {
+		p := model.Publication{Object: object, Path: path, Text: []byte(returns("new"))}
+		_, drafted := b.Draft(t.Context(), p)
+		_, err := b.Publish(t.Context(), p)
+		if fmt.Sprint(drafted) != fmt.Sprint(err) {
+			t.Errorf("%q: a draft gives %v, and a save %v", path, drafted, err)
+		}
+		return err
+	}
+	for _, x := range []struct {
+		object     id.Object
+		path, code string
+	}{
+		{"shop_cart", "shop/card.lua", "bad_path"},
+		{"shop_cart", "shop/cart", "bad_path"},
+		{"shop_cart", "/shop/cart.lua", "bad_path"},
+		{"shop_cart", "shop//cart.lua", "bad_path"},
+		{"shop_cart", "shop\\cart.lua", "bad_path"},
+		{"shop_cart", "shop/cart.lua\x00", "bad_path"},
+		{"shop_cart", "shop/cart.lua/", "bad_path"},
+		{"shop_cart", "SHOP/cart.lua", "bad_path"},
+		{"shop__cart", "shop//cart.lua", "bad_path"},
+		{"a_.._b", "a/../b.lua", "bad_path"},
+		{"a_.._.._b", "a/../../b.lua", "bad_path"},
+		{"a_._b", "a/./b.lua", "bad_path"},
+		{"a_.b", "a/.b.lua", "bad_path"},
+		{"node_modules_b", "node_modules/b.lua", "bad_path"},
+		{"lib_b", "lib/b.lua", "module"},
+		{"lib_b", "lib_b.lua", "module"},
+		{"there_already", "there_already.lua", "other_path"},
+		{"a_waiting", "a/waiting.lua", "other_path"},
+	} {
+		if err := put(x.object, x.path); err == nil || errs.From(err).CodeOf() != x.code {
+			t.Errorf("%q for %s gives %v, want %s", x.path, x.object, err, x.code)
+		}
+	}
+	b.must(put("shop_cart", "shop/cart.lua"))
+	b.must(put("shop_cart", "shop/cart.lua"))
+	b.must(put("there_already", "there/already.lua"))
+	b.must(put("away_x", "away/x.lua"))
+	if files, err := os.ReadDir(outside); err != nil || len(files) > 0 {
+		t.Errorf("behind a link there are %v, %v", files, err)
+	}
+	b.expect("shop_cart", "new")
+	if got := b.file("shop/cart.lua"); got != returns("new") {
+		t.Errorf("the file holds %q", got)
+	}
+	b.restart()
+	b.expect("shop_cart", "new")
+	b.wantVersions("shop_cart", returns("new"))
+}

@@ -1,0 +1,260 @@
+// Package sources brings scripts into service as objects. It keeps their files, the versions in storage and, in a
+// cluster, the registry equal: reconcile.go has the rules, and the other files say when they are applied.
+//
+//	start.go      when the station starts
+//	watch.go      when files change
+//	publish.go    when somebody saves over HTTP
+//	draft.go      never: it says what a save would do
+//	cluster.go    when other stations change something
+//	modules.go    to the modules that scripts require
+//	sites.go      to the host names that scripts have
+package sources
+
+import (
+	"bytes"
+	"context"
+	"hash/maphash"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/tidwall/btree"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Options are what the objects of a station need. Those of a cluster may be nil.
+type Options struct {
+	Dispatch *kernel.Dispatcher
+	Store    Store
+	Log      *slog.Logger
+	Limits   luahost.Limits
+	Settings luahost.Settings
+	Folder   *scriptdir.Folder // of the scripts
+
+	Registry *registry.Registry // of the cluster
+	Founder  bool               // this station has founded it
+	History  History            // of objects, as other stations have it
+}
+
+// Store is what is read of storage.
+type Store interface {
+	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
+	Version(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
+	Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error)
+}
+
+// Objects are the objects in service, and the modules. Their methods may run at the same time.
+type Objects struct {
+	Options
+	heads    map[id.Object]storage.ObjectInfo // of all objects, while the station starts
+	patient  time.Time                        // until then the start tries again at once what storage fails for
+	watching bool                             // the station has started
+	began    time.Time                        // when it had
+	joined   bool                             // it had no objects then, and those of a cluster come
+
+	linking sync.RWMutex // held for writing while a module changes; taken before locks
+	locks   locks        // held while the source of an object changes
+	modules modules      // guarded by linking
+	sites   sites
+
+	mu        sync.RWMutex
+	all       btree.Map[id.Object, Served] // modules too
+	troubles  map[id.Object]model.Trouble
+	unsure    map[id.Object]string // hashes of texts that the station has written into files, and that may not be stored
+	importing map[id.Object]bool   // objects that are being made of archives
+}
+
+// New gives a station without objects.
+func New(o Options) *Objects {
+	return &Objects{
+		Options: o, troubles: map[id.Object]model.Trouble{}, unsure: map[id.Object]string{}, importing: map[id.Object]bool{},
+		modules: modules{newest: luahost.Modules{}, versions: map[id.Object]uint64{}}, sites: newSites(),
+	}
+}
+
+// Served is an object in service, or a module.
+type Served struct {
+	model.Source
+	Script  *Script // nil for a module
+	Shares  bool    // its script may set object.cors
+	uses    []storage.Use
+	hasFile bool // its file has been there since the station started
+}
+
+// place is where the script of an object or module lies.
+type place struct {
+	object id.Object
+	module string // its name; empty for an object
+	path   string // below the scripts folder
+}
+
+func placeOf(object id.Object, path string) place {
+	_, module, _ := scriptdir.Name(path) // the path is one that has passed
+	return place{object, module, path}
+}
+
+// served is what a script is listed as that runs a version.
+func (at place) served(version uint64, hash string, text []byte) Served {
+	return Served{Source: model.Source{Object: at.object, Path: at.path, Version: version, Hash: hash, Text: text}}
+}
+
+// serve puts a version into service.
+func (o *Objects) serve(at place, version uint64, hash string, uses []storage.Use, p *Script) {
+	o.Dispatch.Serve(at.object, kernel.Source{Version: version, Program: p})
+	o.list(at, version, hash, uses, p)
+}
+
+// list lists what was put into service.
+func (o *Objects) list(at place, version uint64, hash string, uses []storage.Use, p *Script) {
+	s := at.served(version, hash, p.text)
+	s.uses, s.Script = uses, p
+	s.Shares = o.mentions(s, "cors")
+	defer o.putSite(s)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	was, _ := o.all.Get(at.object)
+	s.hasFile = was.hasFile
+	if o.all.Set(at.object, s); was.OutOfService() != nil && s.OutOfService() == nil {
+		o.Log.Info("object is in service again", "object", at.object, "path", at.path, "version", version)
+	}
+	o.Dispatch.Changes.Touch(at.object)
+}
+
+// mentions reports whether a script has a word, itself or in a module. If not, it need not be loaded to know what it says of that.
+func (o *Objects) mentions(s Served, word string) bool {
+	return bytes.Contains(s.Text, []byte(word)) || slices.ContainsFunc(s.uses, func(u storage.Use) bool {
+		module, err := o.Look(u.Module)
+		return err == nil && bytes.Contains(module.Text, []byte(word))
+	})
+}
+
+// sawFile notes that the file of an object or module is there: only then can somebody remove it.
+func (o *Objects) sawFile(object id.Object) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if s, ok := o.all.Get(object); ok && !s.hasFile {
+		s.hasFile = true
+		o.all.Set(object, s)
+	}
+}
+
+// drop takes an object or module out of the list, and tells those who follow changes.
+func (o *Objects) drop(object id.Object) {
+	o.mu.Lock()
+	o.all.Delete(object)
+	o.mu.Unlock()
+	o.dropSite(object)
+	o.Dispatch.Changes.Touch(object)
+}
+
+// Look gives an object in service, or a module. Errors: errs.NotFound, and errs.Invalid for what is no id.
+func (o *Objects) Look(object id.Object) (Served, error) {
+	o.mu.RLock()
+	s, ok := o.all.Get(object)
+	o.mu.RUnlock()
+	if ok {
+		return s, nil
+	}
+	if _, err := id.ParseObject(string(object)); err != nil {
+		return s, err
+	}
+	return s, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
+}
+
+// Find gives an object in service. Errors: those of Look.
+func (o *Objects) Find(object id.Object) (Served, error) {
+	s, err := o.Look(object)
+	if err == nil && s.Script == nil {
+		return Served{}, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
+	}
+	return s, err
+}
+
+// HasLog implements logs.Catalogue.
+func (o *Objects) HasLog(object id.Object) error {
+	_, err := o.Look(object)
+	return err
+}
+
+// Logged implements logs.Catalogue.
+func (o *Objects) Logged() []id.Object {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return o.all.Keys()
+}
+
+// Count is how many objects are in service.
+func (o *Objects) Count() (n int) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	o.all.Scan(func(_ id.Object, s Served) bool {
+		if s.Script != nil {
+			n++
+		}
+		return true
+	})
+	return n
+}
+
+// PathOf gives the path of an object's script, empty if none is in service.
+func (o *Objects) PathOf(object id.Object) string {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	s, _ := o.all.Get(object)
+	return s.Path
+}
+
+// Page gives a part of the list of objects, in the order of ids, and says whether others follow. A limit of 0 means all.
+func (o *Objects) Page(q storage.ObjectsQuery) (page []model.Source, more bool) {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	o.all.Ascend(max(id.Object(q.Prefix), q.After), func(object id.Object, s Served) bool {
+		switch {
+		case !strings.HasPrefix(string(object), q.Prefix):
+			return false
+		case object == q.After || s.Script == nil:
+			return true
+		case q.Limit > 0 && len(page) == q.Limit:
+			more = true
+			return false
+		}
+		page = append(page, s.Source)
+		return true
+	})
+	return page, more
+}
+
+// lock keeps everybody else from changing the source of an object, until the function that it gives is called. Whoever
+// changes a module keeps everybody from changing any source, since it may make versions of all objects.
+func (o *Objects) lock(at place) (unlock func()) {
+	if at.module != "" {
+		o.linking.Lock()
+		return o.linking.Unlock
+	}
+	o.linking.RLock()
+	mu := o.locks.of(at.object)
+	mu.Lock()
+	return func() {
+		mu.Unlock()
+		o.linking.RUnlock()
+	}
+}
+
+// locks are the mutexes of all objects. Some objects share one.
+type locks [1024]sync.Mutex
+
+var seed = maphash.MakeSeed()
+
+func (l *locks) of(object id.Object) *sync.Mutex {
+	return &l[maphash.String(seed, string(object))%uint64(len(l))]
+}

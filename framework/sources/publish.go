@@ -1,0 +1,349 @@
+package sources
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"maps"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Publish makes a script that did not come from its file the newest version, with the texts that it embeds, serves it, and
+// brings the file up to it. Errors are those of kernel.Host's Publish.
+func (o *Objects) Publish(ctx context.Context, p model.Publication) (model.Published, error) {
+	return o.save(ctx, p, o.withTexts)
+}
+
+// Rollback is Publish for the source of an older version, which has its texts.
+func (o *Objects) Rollback(ctx context.Context, p model.Publication) (model.Published, error) {
+	return o.save(ctx, p, func(_ place, p model.Publication, _ storage.ObjectInfo) ([]byte, error) { return p.Text, nil })
+}
+
+// completing gives the source that a publication becomes whose object is in the caller's hands.
+type completing func(at place, p model.Publication, newest storage.ObjectInfo) ([]byte, error)
+
+func (o *Objects) save(ctx context.Context, p model.Publication, complete completing) (model.Published, error) {
+	for _, f := range []struct {
+		name, text string
+		limit      int
+	}{{"author", p.Author, model.MaxAuthor}, {"message", p.Message, model.MaxMessage}} {
+		if len(f.text) > f.limit || !utf8.ValidString(f.text) {
+			return model.Published{}, errs.New(errs.Invalid, "bad_version_text", "The %s of a version is up to %d bytes of UTF-8.", f.name, f.limit)
+		}
+	}
+	_, shared := luahost.Embeds(p.Text)
+	o.Folder.Expect(shared)
+	o.takeTexts(ctx, shared)
+	for began := time.Now(); ; {
+		done, err := o.publish(ctx, p, complete)
+		if errors.Is(err, errBehind) && time.Since(began) < missedTime && sleep(ctx, followPause) {
+			continue
+		}
+		if err == nil || o.Registry == nil || p.IfMatch != "" || errs.From(err).CodeOf() != registry.OtherBase || ctx.Err() != nil {
+			return done, err
+		} // else another station was faster, and this text replaces its
+	}
+}
+
+// errBehind says that another station has saved a version that is not here yet, and whose texts a script needs.
+var errBehind = errs.New(errs.Unavailable, "", "This station is about to get a newer version of the object; try again.")
+
+// withTexts gives a script with the texts that were sent, else with those of the newest version, and with those from the
+// folder that this one lacks.
+func (o *Objects) withTexts(at place, p model.Publication, newest storage.ObjectInfo) ([]byte, error) {
+	s, err := o.Look(at.object)
+	own, _ := luahost.Embeds(p.Text)
+	if len(own) > 0 && err == nil && s.Version > 0 && s.Version < newest.Head {
+		return nil, errBehind
+	}
+	if s.Version == 0 {
+		s.Text = nil // it does not load
+	}
+	source := o.Folder.Source(at.path, p.Text, s.Text, p.Files)
+	sent := slices.Sorted(maps.Keys(p.Files))
+	if i := slices.IndexFunc(sent, func(name string) bool { return !slices.Contains(own, name) }); i >= 0 {
+		if _, err := luahost.CompileFile(at.path, source); err == nil { // else nobody knows what it embeds, and install says why
+			return nil, errs.New(errs.Invalid, "not_embedded", "The script does not embed the file %q from its own folder: leave it out.", textutil.Clip(sent[i], 64))
+		}
+	}
+	return source, nil
+}
+
+func (o *Objects) publish(ctx context.Context, p model.Publication, complete completing) (model.Published, error) {
+	defer o.lock(place{object: p.Object})()
+	if err := o.free(p.Object); err != nil {
+		return model.Published{}, err
+	}
+	at, err := o.placeOf(ctx, p)
+	if err != nil {
+		return model.Published{}, err
+	}
+	info, err := o.newest(ctx, p.Object)
+	if err != nil {
+		return model.Published{}, err
+	}
+	if p.IfMatch != "" && p.IfMatch != info.Hash {
+		return model.Published{}, errs.New(errs.Precondition, "",
+			"The change is of another version of %q than %d, the newest: read that one and apply the change to it.", p.Object, info.Head)
+	}
+	source, err := complete(at, p, info)
+	if err != nil {
+		return model.Published{}, err
+	}
+	e := at.edit(info.Head, storage.Version{Author: p.Author, Message: p.Message, Hash: storage.Hash(source), Text: source})
+	done, err := o.install(ctx, at, e, o.script(at.path, source), false)
+	if err != nil {
+		return model.Published{}, err
+	}
+	return model.Published{Version: done.Version.Number, Hash: done.Version.Hash, Minted: done.Minted}, nil
+}
+
+// newest gives what is known of an object's newest version, which another station may have saved a moment ago.
+func (o *Objects) newest(ctx context.Context, object id.Object) (storage.ObjectInfo, error) {
+	info, err := o.Dispatch.Info(ctx, object)
+	if err == nil && o.Registry != nil {
+		if s, known := o.Registry.Source(object); known && s.Version.Number > info.Head {
+			info.Head, info.Hash = s.Version.Number, s.Version.Hash
+		}
+	}
+	return info, err
+}
+
+// placeOfObject gives where the script of an object lies, or will. Errors: errs.Conflict for a module.
+func (o *Objects) placeOfObject(ctx context.Context, object id.Object) (place, error) {
+	s, err := o.Look(object)
+	switch {
+	case err == nil && s.Script == nil:
+		return place{}, errs.New(errs.Conflict, "module", "%q is a module: change its file %s.", object, s.Path)
+	case err == nil:
+		return place{object: object, path: s.Path}, nil
+	case isModule(object):
+		return place{}, errs.New(errs.Conflict, "module", "%q would be a module: make a file for it in the folder lib of the scripts.", object)
+	}
+	path, err := o.oldPath(ctx, object)
+	return place{object: object, path: path}, err
+}
+
+// placeOf gives where the script of a publication lies, or will. Errors: errs.Invalid for a path that is none of the object;
+// errs.Conflict for another one than the script has, and for a module.
+func (o *Objects) placeOf(ctx context.Context, p model.Publication) (place, error) {
+	at, err := o.placeOfObject(ctx, p.Object)
+	if err != nil || p.Path == "" || p.Path == at.path {
+		return at, err
+	}
+	if !scriptdir.IsPathOf(p.Path, p.Object) {
+		return at, errs.New(errs.Invalid, "bad_path",
+			"%q is not the path of the script of %q: that is the id with .lua behind it, and may have a / in the place of each _. It names no hidden folder.", textutil.Clip(p.Path, 64), p.Object)
+	}
+	files := o.Folder.Twins(p.Object) // one may be in no service
+	if _, err := o.Look(p.Object); err == nil {
+		files = append(files, scriptdir.Twin{Path: at.path})
+	}
+	for _, file := range files {
+		if file.Path != p.Path {
+			return at, errs.New(errs.Conflict, "other_path", "The script of %q is %s already: leave the path out, or rename that file first.", p.Object, file.Path)
+		}
+	}
+	at.path = p.Path
+	return at, nil
+}
+
+// edit is a change of a version, made now.
+func (at place) edit(base uint64, v storage.Version) registry.Edit {
+	v.Time = time.Now().UTC().Truncate(time.Microsecond)
+	return registry.Edit{Object: at.object, Path: at.path, Base: base, Version: v}
+}
+
+// install makes a text that loads the newest version, and serves it with the modules as they are now. p is the text, or
+// what requires it if it is a module.
+// Errors: errs.Source; errs.Conflict if the base is not the newest version; those of storage and the registry.
+func (o *Objects) install(ctx context.Context, at place, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
+	names, err := p.check()
+	if err != nil { // what does not load is no version
+		return registry.Published{}, err
+	}
+	release, err := o.claimNames(ctx, at, p, names, fromFile)
+	if err != nil {
+		return registry.Published{}, err
+	}
+	defer release()
+	if at.module == "" {
+		e.Version.Uses = o.modules.uses(p)
+	}
+	done, err := o.mint(ctx, e)
+	if err != nil {
+		return done, err
+	}
+	if err := o.enact(ctx, at, done.Source, p, fromFile); err != nil && o.Registry != nil {
+		return done, errs.Wrap(errs.Unknown, "publish", err, "The cluster has the new version, but this station could not store it yet.")
+	} else if err != nil {
+		return done, err
+	}
+	if at.module != "" {
+		o.modules.edited = true
+	}
+	return done, nil
+}
+
+// mint says which version an edit is: in a cluster the registry does.
+func (o *Objects) mint(ctx context.Context, e registry.Edit) (registry.Published, error) {
+	if o.Registry != nil {
+		return o.Registry.Publish(ctx, e)
+	}
+	info, err := o.Dispatch.Info(ctx, e.Object)
+	if err != nil {
+		return registry.Published{}, err
+	}
+	head := registry.Source{Object: e.Object, Life: kernel.LifeOf(info.Incarnation), Version: registry.Version{Number: info.Head, Hash: info.Hash}}
+	if info.Hash == e.Version.Hash {
+		if head.Version.Uses, err = o.headUses(ctx, e.Object); err != nil {
+			return registry.Published{}, err
+		}
+	}
+	return registry.Next(head, e)
+}
+
+// enact stores the newest source of an object or module, puts it into service, and brings the file up to it, unless the
+// text came from there. p is nil if it is to run with the modules that it names.
+func (o *Objects) enact(ctx context.Context, at place, s registry.Source, p *Script, fromFile bool) (err error) {
+	if err := o.catchUp(ctx, s); err != nil {
+		return err
+	}
+	v := storage.Version(s.Version)
+	switch {
+	case p != nil:
+	case at.module != "":
+		p = o.requiring(at, v.Text)
+	default:
+		if p, err = o.pinned(ctx, at.path, v.Text, v.Uses); err != nil {
+			return err
+		}
+	}
+	publication := kernel.Publication{Object: at.object, Version: v, FromFile: fromFile}
+	if at.module == "" {
+		publication.Program = p
+	}
+	inFile, err := o.store(ctx, at, publication)
+	if err != nil {
+		return err
+	}
+	o.live(ctx, at, v, p)
+	if fromFile {
+		return nil
+	}
+	if inFile {
+		o.sawFile(at.object)
+		o.untrouble(at)
+	} else if err := o.bringFile(ctx, at); err != nil {
+		o.Log.Warn("the script's file will be written once storage answers", "object", at.object, "path", at.path, "error", err)
+		o.Folder.Again(at.path, retryPause)
+	}
+	return nil
+}
+
+// live lists a version that was put into service.
+func (o *Objects) live(ctx context.Context, at place, v storage.Version, p *Script) {
+	if at.module != "" {
+		o.setModule(at, p.modules[at.module], v.Text, v.Number)
+		o.say(ctx, v.Time, "module is live", "module", at.module, "path", at.path, "version", v.Number)
+		return
+	}
+	was, _ := o.Look(at.object)
+	o.list(at, v.Number, v.Hash, v.Uses, p)
+	if was.Version != v.Number {
+		o.say(ctx, v.Time, "script is live", "object", at.object, "path", at.path, "version", v.Number)
+	}
+}
+
+// store writes a version into its file, then stores it together with the note that the file holds it. If the station is
+// killed in between, it finds an edited file when it starts, and takes that in. inFile is false if the file was left alone.
+func (o *Objects) store(ctx context.Context, at place, p kernel.Publication) (inFile bool, err error) {
+	if p.FromFile {
+		return true, o.Dispatch.Publish(ctx, p)
+	}
+	change, inFile, err := o.writeFile(ctx, at, p.Version)
+	if err != nil {
+		return false, err
+	}
+	p.FromFile = inFile
+	err = o.Dispatch.Publish(ctx, p)
+	unknown := errs.Is(err, errs.Unknown)
+	if unknown { // the object is to run what its file holds, whether or not that is stored
+		o.mu.Lock()
+		o.unsure[at.object] = p.Version.Hash
+		o.mu.Unlock()
+		o.Folder.Again(at.path, retryPause)
+	}
+	if change == nil {
+		return inFile, err
+	}
+	end := change.Keep
+	if err != nil && !unknown {
+		end = change.Undo
+	}
+	if failed := end(); failed != nil {
+		o.Log.Error("a save could not be ended in the scripts folder", "object", at.object, "path", at.path, "error", failed)
+	}
+	return inFile, err
+}
+
+// writeFile writes a version into its file before it is stored. A file is left alone if it may hold a change that is no
+// version yet, or if nobody would know after a crash that it was in line with the newest version: see bring.
+func (o *Objects) writeFile(ctx context.Context, at place, v storage.Version) (c *scriptdir.Change, inFile bool, err error) {
+	info, err := o.Dispatch.Info(ctx, at.object)
+	if err != nil {
+		return nil, false, err
+	}
+	file, unread := o.Folder.Read(at.path)
+	missing := errors.Is(unread, fs.ErrNotExist)
+	o.mu.RLock()
+	unsure := o.unsure[at.object]
+	o.mu.RUnlock()
+	switch {
+	case unread == nil && file.Hash == v.Hash:
+		return nil, true, nil
+	case unread != nil && !missing:
+		return nil, false, nil
+	case unsure != "" && file.Hash == unsure:
+	case info.Hash != "" && info.Working != info.Head:
+		return nil, false, nil
+	case !missing && file.Hash != info.Hash:
+		if broken, err := o.keepBroken(ctx, at, file, v.Number); !broken || err != nil {
+			return nil, false, err
+		}
+	}
+	c, err = o.Folder.Change(at.path, file.Text, v.Text)
+	return c, err == nil, nil // bring tries again, and says what is wrong
+}
+
+// bringFile brings an object in line with its file.
+func (o *Objects) bringFile(ctx context.Context, at place) error {
+	file, unread := o.Folder.Read(at.path)
+	info, err := o.info(ctx, at.object)
+	if err != nil {
+		return err
+	}
+	return o.bring(ctx, at, file, unread, info)
+}
+
+// say logs what became of a version that somebody saved while this station ran. Of all others, as a start finds them and a
+// station that joins a cluster gets them, that would be a line for each.
+func (o *Objects) say(ctx context.Context, saved time.Time, message string, args ...any) {
+	if !o.watching || saved.Before(o.began) {
+		o.Log.DebugContext(ctx, message, args...)
+		return
+	}
+	o.Log.InfoContext(ctx, message, args...)
+}

@@ -1,0 +1,94 @@
+package sources
+
+import (
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// TestPublish: what is refused changes nothing, neither version nor file nor what
+// serves.
+func TestPublish(t *testing.T) {
+	b := newBench(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
+	b.rest()
+	publish := func(p model.Publication) (model.Published, error) { return b.Publish(t.Context(), p) }
+	long := strings.Repeat("x", model.MaxMessage+1)
+	for name, c := range map[string]struct {
+		p    model.Publication
+		kind errs.Kind
+		line int
+	}{
+		"does not compile":     {model.Publication{Object: "a", Text: []byte(broken)}, errs.Source, 2},
+		"does not load":        {model.Publication{Object: "a", Text: []byte("\n\nerror('no')")}, errs.Source, 3},
+		"does not exist yet":   {model.Publication{Object: "new", Text: []byte(broken)}, errs.Source, 2},
+		"an unknown module":    {model.Publication{Object: "a", Text: []byte("require 'none'")}, errs.Source, 1},
+		"another version":      {model.Publication{Object: "a", Text: []byte(returns("x")), IfMatch: storage.Hash(nil)}, errs.Precondition, 0},
+		"no version at all":    {model.Publication{Object: "new", Text: []byte(returns("x")), IfMatch: storage.Hash(nil)}, errs.Precondition, 0},
+		"a module":             {model.Publication{Object: "lib_m", Text: []byte("return 1")}, errs.Conflict, 0},
+		"a new module":         {model.Publication{Object: "lib_n", Text: []byte("return 1")}, errs.Conflict, 0},
+		"a long message":       {model.Publication{Object: "a", Text: []byte(returns("x")), Message: long}, errs.Invalid, 0},
+		"a long author":        {model.Publication{Object: "a", Text: []byte(returns("x")), Author: long}, errs.Invalid, 0},
+		"an author of no text": {model.Publication{Object: "a", Text: []byte(returns("x")), Author: "\xff"}, errs.Invalid, 0},
+	} {
+		_, err := publish(c.p)
+		if e := errs.From(err); e == nil || e.Kind != c.kind || e.Line != c.line {
+			t.Errorf("%s: %+v, want %v at line %d", name, e, c.kind, c.line)
+		}
+	}
+	b.wantVersions("a", returns("one"))
+	b.expect("a", "one")
+	b.expect("new", "not_found")
+	if _, err := os.Stat(b.path("new.lua")); err == nil {
+		t.Error("the file of a script that does not load was written")
+	}
+	if got := b.troubleOf("a").Kind; got != "" {
+		t.Errorf("the file of a is in trouble: %s", got)
+	}
+
+	done, err := publish(model.Publication{Object: "a", Text: []byte(returns("two")), IfMatch: storage.Hash([]byte(returns("one")))})
+	if err != nil || done != (model.Published{Version: 2, Hash: storage.Hash([]byte(returns("two"))), Minted: true}) {
+		t.Errorf("%+v, %v", done, err)
+	}
+	b.expect("a", "two")
+	if done, err = publish(model.Publication{Object: "a", Text: []byte(returns("two"))}); err != nil || done.Version != 2 || done.Minted {
+		t.Errorf("the same text again: %+v, %v", done, err)
+	}
+	b.wantVersions("a", returns("one"), returns("two"))
+}
+
+// TestPublishPutsBack: an object whose file was removed is in service again with any
+// text, also the one that it had.
+func TestPublishPutsBack(t *testing.T) {
+	b := newBench(t, "a.lua", returns("one"))
+	b.rest()
+	for _, text := range []string{returns("one"), returns("two")} {
+		b.must(os.Remove(b.path("a.lua")))
+		b.expect("a", "not_found")
+		b.must(b.put("a", text))
+		b.rest()
+		if got := b.file("a.lua"); got != text {
+			t.Errorf("the file holds %q, want %q", got, text)
+		}
+		if _, err := b.Find("a"); err != nil {
+			t.Error(err)
+		}
+	}
+	b.expect("a", "two")
+	b.wantVersions("a", returns("one"), returns("two"))
+}
+
+// TestDescription: a list of objects has what each says of itself, and not all of a long text.
+func TestDescription(t *testing.T) {
+	for fields, want := range map[string]string{
+		``: "", `{"name":"x"}`: "", `{"description":"Counts"}`: "Counts", `{"description":7}`: "",
+		`{"description":"` + strings.Repeat("ü", 200) + `"}`: strings.Repeat("ü", 126) + "…",
+	} {
+		if got := description([]byte(fields)); got != want {
+			t.Errorf("%.40s gives %q", fields, got)
+		}
+	}
+}

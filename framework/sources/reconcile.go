@@ -1,0 +1,361 @@
+package sources
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// held gives the hash of the version that the file is known to hold; empty if that is none. If
+// storage has lost the version, it gives the hash of no text.
+func (o *Objects) held(ctx context.Context, info storage.ObjectInfo) (string, error) {
+	switch info.Working {
+	case 0:
+		return "", nil
+	case info.Head:
+		return info.Hash, nil
+	}
+	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: info.Object, Before: info.Working + 1, Limit: 1})
+	switch {
+	case err != nil:
+		return "", err
+	case len(list) == 0 || list[0].Number != info.Working:
+		return "lost", nil
+	}
+	return list[0].Hash, nil
+}
+
+// reconcile brings an object or module in line with its file, which is nil if there is none. It may be
+// repeated. The caller has the lock. An error means that storage or the registry failed; all else that
+// is wrong becomes the object's trouble.
+func (o *Objects) reconcile(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) error {
+	removed := o.isRemoved(at.object)
+	_, out := o.Look(at.object)
+	untouched := o.Registry != nil && o.Folder.Untouched(at.path)
+	switch {
+	case file == nil:
+		return o.reconcileMissing(ctx, at, info)
+	case removed && (out == nil || untouched): // follow deals with the file
+		return nil
+	case !removed && file.Hash == info.Hash:
+		if info.Working != info.Head {
+			if err := o.Dispatch.SetWorking(ctx, at.object, info.Head); err != nil {
+				return err
+			}
+		}
+		back := out != nil || o.troubleOf(at.object).Kind != ""
+		err := o.serveNewest(ctx, at, file.Text, info)
+		if err == nil && back && at.module == "" {
+			o.say(ctx, time.Now(), "script is live", "object", at.object, "path", at.path, "version", info.Head)
+		}
+		return err
+	}
+	if untouched && (info.Hash != "" || o.watching) {
+		if done, err := o.leftover(ctx, at, file, info); done || err != nil {
+			return err
+		}
+	}
+	held, err := o.held(ctx, info)
+	if err != nil {
+		return err
+	}
+	half, err := o.halfReplaced(ctx, info, file.Text, untouched)
+	if err != nil {
+		return err
+	}
+	switch {
+	case removed: // somebody wants the object again
+	case info.Hash != "" && file.Hash == held, half:
+		return o.refresh(ctx, at, file, info)
+	case info.Hash == "", held == info.Hash, held == "" && o.Registry == nil: // it is a change of the newest version, as far as anybody knows
+	default:
+		return o.contradict(ctx, at, *file, info)
+	}
+	return o.take(ctx, at, *file, info)
+}
+
+// halfReplaced reports whether a script and its texts are partly those of the version that the files are known to hold, and
+// partly those of the newest: the station was killed while it replaced them. If nobody has touched them while this station
+// ran, texts may be missing too.
+func (o *Objects) halfReplaced(ctx context.Context, info storage.ObjectInfo, source []byte, untouched bool) (bool, error) {
+	script, texts := luahost.Split(source)
+	if info.Working == 0 || info.Working == info.Head && !untouched || len(texts) == 0 {
+		return false, nil
+	}
+	known := map[string]bool{}
+	for _, number := range []uint64{info.Working, info.Head} {
+		v, err := o.Store.Version(ctx, info.Object, number)
+		if err != nil && transient(err) {
+			return false, err
+		} else if err != nil { // it is lost, or damaged
+			continue
+		}
+		old, parts := luahost.Split(v.Text)
+		known[string(old)] = true
+		for _, t := range parts {
+			known[t.Name+"\x00"+string(t.Text)] = true
+		}
+	}
+	return known[string(script)] && !slices.ContainsFunc(texts, func(t luahost.File) bool {
+		return !known[t.Name+"\x00"+string(t.Text)] && (!untouched || t.Problem == "")
+	}), nil
+}
+
+// reconcileMissing brings an object in line that has no file.
+func (o *Objects) reconcileMissing(ctx context.Context, at place, info storage.ObjectInfo) error {
+	s, _ := o.Look(at.object)
+	switch {
+	case info.Hash == "", o.isRemoved(at.object):
+	case info.Working != info.Head: // the newest version was never in the file
+		return o.refresh(ctx, at, nil, info)
+	case o.Registry == nil:
+	case !s.hasFile, o.Folder.Untouched(at.path): // nobody has removed it
+		o.Log.Warn(fmt.Sprintf("script is missing, and is written again; to delete it on all stations, run \"station rm %s\"", at.object), "path", at.path)
+		return o.refresh(ctx, at, nil, info)
+	default:
+		if err := o.withdraw(ctx, at, info); err != nil {
+			return err
+		}
+	}
+	if at.module != "" {
+		o.modules.edited = true
+	}
+	o.Folder.Forget(at.path)
+	o.remove(at)
+	return nil
+}
+
+// leftover deals with a script that nobody has written while this station ran: it may be from before an absence, or from
+// an older container image. done is false for an edit that was made while the station was down.
+func (o *Objects) leftover(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) (done bool, err error) {
+	if info.Hash == "" {
+		source, known := o.Registry.Source(at.object)
+		switch {
+		case source.Deleted:
+			o.leave(at, "its object was deleted in the cluster")
+		case o.joined && !known:
+			o.leave(at, "it was here when the station joined its cluster")
+		}
+		return o.joined || source.Deleted, nil // the source of an object that is known is on its way
+	}
+	number, err := o.numberOf(ctx, at.object, file.Hash)
+	if err != nil || number == 0 {
+		return false, err
+	}
+	if info.Working == info.Head {
+		o.Log.Warn(fmt.Sprintf("script was older than the newest version, which takes its place; to go back, run \"station rollback %s %d\"", at.object, number), "path", at.path)
+	}
+	return true, o.refresh(ctx, at, file, info)
+}
+
+// leave leaves a file as it is until somebody saves it again.
+func (o *Objects) leave(at place, why string) {
+	o.Folder.Leave(at.path)
+	o.Log.Warn("script is not published, since "+why+": save it again if all stations shall have it", "object", at.object, "path", at.path)
+}
+
+// numberOf gives the newest version of an object that has a text; 0 if there is none.
+func (o *Objects) numberOf(ctx context.Context, object id.Object, hash string) (number uint64, err error) {
+	err = kernel.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
+		if v.Hash == hash {
+			number = v.Number
+		}
+		return number > 0
+	})
+	return number, err
+}
+
+// isRemoved reports whether the cluster has taken an object or module out of service.
+func (o *Objects) isRemoved(object id.Object) bool {
+	if o.Registry == nil {
+		return false
+	}
+	s, _ := o.Registry.Source(object)
+	return s.Removed
+}
+
+// refresh writes the newest version into the file, which holds an older one or is not there, and serves it.
+func (o *Objects) refresh(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) error {
+	head, err := o.Store.Version(ctx, at.object, info.Head)
+	if err != nil {
+		return err
+	}
+	if _, err := luahost.Compile(head.Text); err != nil && info.Working == 0 && at.module == "" { // it was imported and is no Lua: it waits for a script
+		return o.Dispatch.SetWorking(ctx, at.object, info.Head)
+	}
+	var old []byte
+	if file != nil {
+		old = file.Text
+	}
+	switch err := o.Folder.Replace(at.path, old, head.Text); {
+	case errors.Is(err, scriptdir.ErrNotReplaced): // it was written just now, and will be told
+	case err != nil:
+		if err := o.serveNewest(ctx, at, head.Text, info); err != nil {
+			return err
+		}
+		t := model.Trouble{Kind: model.Behind, File: at.path, Serving: info.Head, Message: fmt.Sprintf("the file could not be replaced by version %d: %v", info.Head, err)}
+		if file != nil {
+			t.Hash = file.Hash
+		}
+		o.trouble(ctx, at, t)
+		return nil
+	default:
+		if err := o.Dispatch.SetWorking(ctx, at.object, info.Head); err != nil {
+			return err
+		}
+		o.say(ctx, head.Time, "script was replaced by its newest version", "object", at.object, "path", at.path, "version", info.Head)
+		defer o.sawFile(at.object)
+	}
+	return o.serveNewest(ctx, at, head.Text, info)
+}
+
+// serveNewest serves the newest version, with the modules that it names, and ends the trouble.
+func (o *Objects) serveNewest(ctx context.Context, at place, text []byte, info storage.ObjectInfo) error {
+	if at.module != "" {
+		o.setModule(at, luahost.CompileModule(at.module, text), text, info.Head)
+		o.untrouble(at)
+		return nil
+	}
+	if s, err := o.Find(at.object); err == nil && s.Version == info.Head && s.Path == at.path {
+		o.sites.accept(at.path)
+		o.putSite(s) // see freeNames
+		o.untrouble(at)
+		return nil
+	}
+	var uses []storage.Use
+	if mentionsRequire(text) {
+		var err error
+		if uses, err = o.headUses(ctx, at.object); err != nil {
+			return err
+		}
+	}
+	p, err := o.pinned(ctx, at.path, text, uses)
+	if err == nil {
+		o.serve(at, info.Head, info.Hash, uses, p)
+		o.untrouble(at)
+	}
+	return err
+}
+
+// take makes an edit the newest version.
+func (o *Objects) take(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) error {
+	if o.Registry != nil && !o.watching { // nothing waits for the registry while the station starts
+		o.Folder.Again(at.path, 0)
+		if info.Hash == "" {
+			return nil
+		}
+		_, err := o.keep(ctx, at, file.Text, info, nil)
+		return err
+	}
+	p := o.script(at.path, file.Text)
+	if at.module != "" {
+		p = o.requiring(at, file.Text)
+	}
+	err := luahost.CheckText(at.path, file.Text)
+	if err == nil {
+		_, err = o.install(ctx, at, at.edit(info.Head, storage.Version{Author: "station", Message: readFrom + at.path + o.changedTexts(at, file.Text), Hash: file.Hash, Text: file.Text}), p, true)
+	}
+	if errs.Is(err, errs.Source) {
+		return o.refuse(ctx, at, file.Text, info, err)
+	}
+	if err == nil {
+		o.untrouble(at)
+	}
+	return err
+}
+
+// changedTexts says which of the files that a script embeds are others than in the version that serves; empty if none is.
+func (o *Objects) changedTexts(at place, source []byte) string {
+	s, err := o.Look(at.object)
+	if err != nil || s.Version == 0 {
+		return ""
+	}
+	was, before := luahost.Split(s.Text)
+	script, texts := luahost.Split(source)
+	var changed []string
+	if !bytes.Equal(was, script) {
+		changed = append(changed, at.path)
+	}
+	for _, t := range texts {
+		if !slices.ContainsFunc(before, func(b luahost.File) bool { return b.Name == t.Name && bytes.Equal(b.Text, t.Text) }) {
+			changed = append(changed, t.Name)
+		}
+	}
+	if len(changed) == 0 || len(changed) == 1 && changed[0] == at.path {
+		return ""
+	}
+	return textutil.Clip(" (changed: "+strings.Join(changed, ", "), model.MaxMessage/2) + ")"
+}
+
+// keep makes sure that an object whose file cannot be served is in service all the same, and gives the
+// version: the one that serves, else the newest that is stored. If none loads, the object answers why,
+// which is what its author needs to see.
+func (o *Objects) keep(ctx context.Context, at place, text []byte, info storage.ObjectInfo, why error) (uint64, error) {
+	if s, err := o.Look(at.object); err == nil && s.Version > 0 {
+		return s.Version, nil
+	}
+	if info.Hash != "" {
+		head, err := o.Store.Version(ctx, at.object, info.Head)
+		if err != nil {
+			return 0, err
+		}
+		if at.module != "" {
+			o.setModule(at, luahost.CompileModule(at.module, head.Text), head.Text, info.Head)
+			return info.Head, nil
+		}
+		p, err := o.pinned(ctx, at.path, head.Text, head.Uses)
+		if err != nil {
+			return 0, err
+		}
+		err = p.loads()
+		if err == nil {
+			o.serve(at, head.Number, head.Hash, head.Uses, p)
+			return head.Number, nil
+		}
+		why = cmp.Or(why, err)
+	}
+	o.serveError(at, text, info, why)
+	return 0, nil
+}
+
+// serveError has an object or module answer why there is nothing to serve. text is nil if that is not
+// the fault of a text.
+func (o *Objects) serveError(at place, text []byte, info storage.ObjectInfo, why error) {
+	switch {
+	case at.module != "":
+		o.setModule(at, luahost.Module{Err: errs.Wrap(errs.Source, "publish", why, "The module %s is out of service: %s", at.path, errs.From(why).Text())}, text, 0)
+	case text == nil:
+		o.serve(at, 0, info.Hash, nil, o.failing(nil, outOfService(at.object, why)))
+	default:
+		o.serve(at, 0, storage.Hash(text), nil, o.failing(text, why))
+	}
+}
+
+// remove takes an object out of service, or a module from those that may be required. What is stored of it stays.
+func (o *Objects) remove(at place) {
+	o.untrouble(at)
+	if _, err := o.Look(at.object); err != nil {
+		return
+	}
+	if at.module != "" {
+		o.dropModule(at)
+		return
+	}
+	o.Dispatch.Withdraw(at.object)
+	o.drop(at.object)
+	o.Log.Info("script was removed, and its object is out of service; its data stays", "object", at.object, "path", at.path)
+}

@@ -1,0 +1,204 @@
+package scriptdir
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/luahost/compile"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Listing is what there is below a scripts folder, for those who work on scripts without a station.
+type Listing struct {
+	Scripts []Script  // sorted by id
+	Modules []Script  // of the whole folder, also where a part of it is listed; texts that all scripts share too
+	Skipped []Skipped // cannot be objects
+}
+
+// Skipped is a script that cannot be an object, and why: Twice, if another script has its id.
+type Skipped struct {
+	Path string
+	Err  error
+}
+
+// List reads all scripts below a folder, and texts in lib/ that another script embeds.
+func List(folder string, embedded ...string) (l Listing, err error) {
+	root, err := openRoot(folder)
+	if err != nil {
+		return l, err
+	}
+	defer root.Close() //nolint:errcheck // it was only read
+	seen, shared := map[id.Object]string{}, map[string]bool{}
+	for _, path := range embedded {
+		shared[path] = true
+	}
+	err = walk(root, ".", func(name string, d fs.DirEntry, err error) {
+		var s Script
+		if err == nil && d.IsDir() {
+			return
+		}
+		if err == nil {
+			s, _, err = read(root, name)
+		}
+		other, twice := seen[s.Object]
+		switch {
+		case err != nil:
+		case len(s.Text) == 0:
+			err = errors.New("the file is empty, as if it were being written")
+		case twice:
+			err = Twice{s.Object, name, other}
+		}
+		if err != nil {
+			l.Skipped = append(l.Skipped, Skipped{name, err})
+			return
+		}
+		own, others := compile.Embeds(name, s.Text)
+		for _, path := range others {
+			shared[path] = true
+		}
+		texts, _ := readOwn(root, name, own, nil)
+		s.Text = compile.Join(s.Text, texts)
+		s.Hash = storage.Hash(s.Text)
+		seen[s.Object] = name
+		l.Scripts = append(l.Scripts, s)
+		if s.Module != "" {
+			l.Modules = append(l.Modules, s)
+		}
+	})
+	if err != nil {
+		return l, fmt.Errorf("scripts folder %s: %w", folder, err)
+	}
+	for _, path := range slices.Sorted(maps.Keys(shared)) {
+		s, _, err := read(root, path)
+		if other, twice := seen[s.Object]; err == nil && twice {
+			err = Twice{s.Object, path, other}
+		}
+		if errors.Is(err, fs.ErrNotExist) { // the script says so
+			continue
+		}
+		if err != nil {
+			l.Skipped = append(l.Skipped, Skipped{path, err})
+			continue
+		}
+		seen[s.Object] = path
+		l.Modules = append(l.Modules, s)
+	}
+	slices.SortFunc(l.Scripts, func(a, b Script) int { return strings.Compare(string(a.Object), string(b.Object)) })
+	return l, nil
+}
+
+// Find reads the scripts that a path names, and gives the folder that their paths begin in. A path within the scripts
+// folder, or an empty one for all of it, names a part of the station's objects: a script's id is the one that the
+// station gives it. Another path is a scripts folder of its own, or a single script in one if that has a lib/. Any other script
+// runs with the modules of the scripts folder, as if it were saved to the station.
+func Find(folder, path string) (Listing, string, error) {
+	if path == "" {
+		l, err := List(folder)
+		return l, folder, err
+	}
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return Listing{}, "", fmt.Errorf("there is no file or folder %s", path)
+	}
+	if err != nil {
+		return Listing{}, "", err
+	}
+	part, within := below(folder, path)
+	switch {
+	case within:
+	case info.IsDir():
+		folder, part = path, "."
+	case filepath.Ext(path) != ".lua":
+		return Listing{}, "", fmt.Errorf("%s is not a script: its name does not end in .lua", path)
+	case !isFolder(filepath.Join(filepath.Dir(path), "lib")):
+		return draft(folder, path)
+	default:
+		folder, part = filepath.Dir(path), filepath.Base(path)
+	}
+	l, err := List(folder)
+	l = l.part(part)
+	if err == nil && !info.IsDir() && len(l.Scripts)+len(l.Skipped) == 0 {
+		err = fmt.Errorf("%s is not the script of an object: that is a file *.lua outside of hidden folders", path)
+	}
+	return l, folder, err
+}
+
+func isFolder(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
+
+// draft is Find for a script that may become any object.
+func draft(folder, file string) (Listing, string, error) {
+	root, err := os.OpenRoot(filepath.Dir(file))
+	if err != nil {
+		return Listing{}, "", err
+	}
+	defer root.Close() //nolint:errcheck // it was only read
+	name := filepath.Base(file)
+	text, _, err := readText(root, name)
+	if err != nil {
+		return Listing{}, "", fmt.Errorf("%s: %w", file, err)
+	}
+	own, shared := compile.Embeds(name, text)
+	texts, _ := readOwn(root, name, own, nil)
+	s := Script{Text: compile.Join(text, texts), Shared: shared}
+	if s.Object, _, err = Name(name); err != nil {
+		s.Object = "draft"
+	}
+	if s.Path, err = filepath.Rel(folder, file); err != nil { // one of them is absolute
+		folder, err1 := filepath.Abs(folder)
+		file, err2 := filepath.Abs(file)
+		if err := errors.Join(err1, err2); err != nil {
+			return Listing{}, "", err
+		}
+		return draft(folder, file)
+	}
+	l := Listing{}
+	if isFolder(folder) {
+		l, err = List(folder, shared...)
+	}
+	l.Scripts = []Script{s}
+	l.Skipped = slices.DeleteFunc(l.Skipped, func(s Skipped) bool { return !slices.Contains(shared, s.Path) })
+	return l, folder, err
+}
+
+// below gives the path of a file or folder below a folder, with slashes.
+func below(folder, path string) (string, bool) {
+	f, err1 := resolve(folder)
+	p, err2 := resolve(path)
+	if err1 != nil || err2 != nil {
+		return "", false
+	}
+	rel, err := filepath.Rel(f, p)
+	if err != nil || !filepath.IsLocal(rel) {
+		return "", false
+	}
+	return filepath.ToSlash(rel), true
+}
+
+func resolve(path string) (string, error) {
+	abs, err := filepath.Abs(path)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(abs)
+}
+
+// part gives what lies at or below a path; a script of an id that another one has belongs to both of their places.
+func (l Listing) part(path string) Listing {
+	outside := func(p string) bool { return path != "." && p != path && !strings.HasPrefix(p, path+"/") }
+	l.Scripts = slices.DeleteFunc(l.Scripts, func(s Script) bool { return outside(s.Path) })
+	l.Skipped = slices.DeleteFunc(l.Skipped, func(s Skipped) bool {
+		twice, _ := errors.AsType[Twice](s.Err)
+		return outside(s.Path) && outside(twice.Other)
+	})
+	return l
+}

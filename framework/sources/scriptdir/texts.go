@@ -1,0 +1,345 @@
+package scriptdir
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dbbasic/station/framework/luahost/compile"
+)
+
+// A script comes with the texts that it embeds from its own folder, see compile.Join: a change of one of them is a change
+// of the script. Texts below lib/ are modules. No other file is read or watched.
+
+// part is a file that a script embeds.
+type part struct {
+	path string
+	at   stamp // of when it was read
+}
+
+// Embedded gives the texts that a script embeds from the folder beside its file, by their names. It leaves out those that
+// are not there.
+func Embedded(file string, script []byte) (map[string]string, error) {
+	name := filepath.Base(file)
+	own, _ := compile.Embeds(name, script)
+	if len(own) == 0 || path.Ext(name) != ".lua" {
+		return nil, nil
+	}
+	root, err := os.OpenRoot(filepath.Dir(file))
+	if err != nil {
+		return nil, err
+	}
+	defer root.Close() //nolint:errcheck // it was only read
+	found := map[string]string{}
+	texts, _ := readOwn(root, name, own, nil)
+	for _, t := range texts {
+		switch t.Problem {
+		case "":
+			found[t.Name] = string(t.Text)
+		case compile.NoFile(path.Join(compile.FolderOf(name), t.Name)):
+		default:
+			return nil, errors.New(t.Problem)
+		}
+	}
+	return found, nil
+}
+
+// readOwn gives the texts that a script embeds from its own folder: those that are given, and others from their files. What
+// is wrong with one stands in its place.
+func readOwn(root *os.Root, script string, names []string, given map[string][]byte) (texts []compile.File, parts []part) {
+	size := 0
+	for _, name := range names {
+		if slices.ContainsFunc(texts, func(t compile.File) bool { return t.Name == name }) {
+			continue
+		}
+		file := path.Join(compile.FolderOf(script), name)
+		text, isGiven := given[name]
+		var at stamp
+		problem := ""
+		switch {
+		case !isGiven:
+			text, at, problem = readEmbedded(root, file)
+		case len(text) == 0:
+			problem = isEmpty(file)
+		}
+		if size += len(text); size > compile.MaxTexts && problem == "" {
+			problem = fmt.Sprintf("with %s the embedded files have more than %d bytes together: send large ones with files.response", file, compile.MaxTexts)
+		}
+		if problem != "" {
+			text = nil
+		}
+		texts = append(texts, compile.File{Name: name, Text: text, Problem: problem})
+		parts = append(parts, part{file, at})
+	}
+	return texts, parts
+}
+
+// readEmbedded gives a text and its stamp, or says why there is none.
+func readEmbedded(root *os.Root, name string) (text []byte, at stamp, problem string) {
+	link := behind(root, name)
+	if link == "" && isLink(root, name) {
+		link = name
+	}
+	if at = stampOf(root, name); link != "" {
+		return nil, at, link + " is a link, which `embed` does not follow"
+	}
+	if at.info != nil && at.info.Size() == 0 {
+		return nil, at, isEmpty(name)
+	}
+	text, at, err := readText(root, name)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, at, compile.NoFile(name)
+	case err != nil:
+		return nil, at, fmt.Sprintf("%s cannot be read: %v", name, err)
+	}
+	return text, at, compile.CheckText(name, text)
+}
+
+func isEmpty(name string) string { return name + " is empty" }
+
+// behind gives the link behind which a file lies; empty if there is none.
+func behind(root *os.Root, name string) string {
+	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
+		if isLink(root, dir) {
+			return dir
+		}
+	}
+	return ""
+}
+
+func stampOf(root *os.Root, name string) stamp {
+	info, err := root.Stat(name)
+	if err != nil {
+		return stamp{}
+	}
+	return stamp{info}
+}
+
+func isLink(root *os.Root, name string) bool {
+	info, err := root.Lstat(name)
+	return err == nil && info.Mode()&fs.ModeSymlink != 0
+}
+
+// Source gives what a script will be with the texts that it embeds: those that are sent with it, else those of its present
+// source, and others from the folder. Who saves the script that lies in the folder means the texts there, too.
+func (f *Folder) Source(name string, script, present []byte, sent map[string]string) []byte {
+	own, _ := compile.Embeds(name, script)
+	_, known := compile.Split(present)
+	if len(own) > 0 && holds(f.opened(), name, script) == nil {
+		known = nil
+	}
+	f.await(name, own, nil, known == nil)
+	given := map[string][]byte{}
+	for _, t := range known {
+		given[t.Name] = t.Text
+	}
+	for name, text := range sent {
+		given[name] = []byte(text)
+	}
+	texts, _ := readOwn(f.opened(), name, own, given)
+	return compile.Join(script, texts)
+}
+
+// Peek gives a text below lib/ as it is now, without watching it.
+func (f *Folder) Peek(name string) (Script, error) {
+	s, _, err := read(f.opened(), name)
+	return s, err
+}
+
+// Expect has texts in lib/ told that appear or change from now on, also those that are missing.
+func (f *Folder) Expect(shared []string) { f.await("", nil, shared, false) }
+
+// await waits until texts have rested that nobody has watched so far, or all, and watches those that are shared.
+func (f *Folder) await(script string, own, shared []string, all bool) {
+	paths := slices.Clone(shared)
+	for _, n := range own {
+		paths = append(paths, path.Join(compile.FolderOf(script), n))
+	}
+	var wait time.Duration
+	for _, p := range paths {
+		if !all && f.knows(p) {
+			continue
+		}
+		if at := stampOf(f.opened(), p); at.info != nil && time.Since(at.info.ModTime()) >= 0 { // whoever reads it learns what is wrong
+			wait = max(wait, Quiet-time.Since(at.info.ModTime()))
+		}
+	}
+	time.Sleep(wait)
+	for _, p := range shared {
+		at := stampOf(f.opened(), p)
+		f.mu.Lock()
+		f.know(p, at, !f.watched)
+		f.mu.Unlock()
+	}
+}
+
+// texts gives all texts that are embedded.
+func (f *Folder) texts() (names []string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for name := range f.files {
+		if !isScript(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (f *Folder) knows(name string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.files[name] != nil
+}
+
+// know begins to watch a text. The caller has the lock.
+func (f *Folder) know(name string, at stamp, old bool) *file {
+	s := f.files[name]
+	if s == nil {
+		s = &file{now: at, told: at, old: old}
+		f.files[name] = s
+	}
+	return s
+}
+
+// embed notes which texts belong to a script. The caller has the lock.
+func (f *Folder) embed(name string, parts []part) {
+	s := f.files[name]
+	if s == nil {
+		return
+	}
+	for _, p := range s.texts {
+		if t := f.files[p]; t != nil && !slices.ContainsFunc(parts, func(now part) bool { return now.path == p }) {
+			if t.owners = slices.DeleteFunc(t.owners, func(o string) bool { return o == name }); len(t.owners) == 0 {
+				delete(f.files, p)
+			}
+		}
+	}
+	s.texts = nil
+	for _, p := range parts {
+		s.texts = append(s.texts, p.path)
+		if t := f.know(p.path, p.at, s.old); !slices.Contains(t.owners, name) {
+			t.owners = append(t.owners, name)
+		}
+	}
+}
+
+// rested reports whether the texts of a script are as they were when they were told. An empty one is never told.
+// The caller has the lock.
+func (f *Folder) rested(parts []part) bool {
+	return !slices.ContainsFunc(parts, func(p part) bool {
+		s := f.files[p.path]
+		return s != nil && !p.at.equal(s.told) && (p.at.info == nil || p.at.info.Size() > 0)
+	})
+}
+
+// ownTexts gives the script of a source, and of its texts those that the script embeds.
+func ownTexts(name string, source []byte) (script []byte, texts []compile.File) {
+	script, texts = compile.Split(source)
+	if len(texts) == 0 {
+		return script, nil
+	}
+	own, _ := compile.Embeds(name, script)
+	return script, slices.DeleteFunc(texts, func(t compile.File) bool { return t.Problem != "" || !slices.Contains(own, t.Name) })
+}
+
+// replaceAll puts a source into the place of another: the script, and its texts where these differ.
+func (f *Folder) replaceAll(name string, old, text []byte) (err error) {
+	was, before := ownTexts(name, old)
+	script, texts := ownTexts(name, text)
+	var done []*Change
+	change := func(name string, old, text []byte) error {
+		c, err := f.change(name, old, text)
+		if err == nil {
+			done = append(done, c)
+		}
+		return err
+	}
+	defer func() {
+		for _, c := range done {
+			if err != nil {
+				err = errors.Join(err, c.Undo())
+			} else {
+				err = c.Keep()
+			}
+		}
+	}()
+	var parts []part
+	for _, t := range texts {
+		p := path.Join(compile.FolderOf(name), t.Name)
+		present, at, problem := readEmbedded(f.opened(), p)
+		i := slices.IndexFunc(before, func(o compile.File) bool { return o.Name == t.Name })
+		switch {
+		case problem == "" && bytes.Equal(present, t.Text):
+		case i >= 0:
+			err = change(p, before[i].Text, t.Text)
+		case at.info == nil:
+			err = change(p, nil, t.Text)
+		default:
+			err = fmt.Errorf("%s holds a text of which there is no version: move it to another name", p)
+		}
+		parts = append(parts, part{p, at})
+		if err != nil {
+			f.mu.Lock()
+			defer f.mu.Unlock()
+			f.file(name)
+			f.embed(name, parts) // so that the script is told when the file changes, also if it is missing
+			return err
+		}
+	}
+	if old == nil || !bytes.Equal(was, script) {
+		if err := change(name, was, script); err != nil {
+			return err
+		}
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.embed(name, parts)
+	for _, p := range parts { // another script may embed the same file
+		for _, owner := range f.files[p.path].owners {
+			if owner != name {
+				f.file(owner).again = time.Now()
+			}
+		}
+	}
+	return nil
+}
+
+// removeTexts removes the texts of a script that is removed, but for those that were edited, or that others embed.
+func (f *Folder) removeTexts(name string, texts []compile.File) error {
+	for _, t := range texts {
+		p := path.Join(compile.FolderOf(name), t.Name)
+		f.mu.Lock()
+		s := f.files[p]
+		others := s != nil && slices.ContainsFunc(s.owners, func(o string) bool { return o != name })
+		f.mu.Unlock()
+		if others {
+			continue
+		}
+		if err := f.remove(p, t.Text); err != nil && !errors.Is(err, ErrNotReplaced) && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// drop forgets a script. A text that all share stays watched: a script may still name it. The caller has the lock.
+func (f *Folder) drop(name string) {
+	if !isText(name) {
+		f.embed(name, nil)
+		delete(f.files, name)
+	}
+}
+
+// isText reports whether a file of that path may be a text that all scripts share.
+func isText(name string) bool {
+	module, shared := strings.CutPrefix(name, "lib/")
+	return shared && compile.IsText(module) && path.Ext(name) != ".lua" && !hidden(name)
+}

@@ -1,0 +1,46 @@
+package scripttest
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"strings"
+
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Place gives the path of the script of a new object below the folder. name is that path with slashes, and with or
+// without .lua. An error says why there can be no such object: its id is malformed, or a script has it already.
+func (s Scripts) Place(name string) (object id.Object, file string, err error) {
+	name = strings.TrimSuffix(name, ".lua")
+	object, module, err := scriptdir.Name(name)
+	switch {
+	case err != nil:
+		return "", "", err
+	case module != "" || name == "lib":
+		return "", "", errors.New("what lies below lib/ are modules: another folder makes an object")
+	case path.Clean("/"+name) != "/"+name || strings.Contains(name, "/."):
+		return "", "", fmt.Errorf("%q is not the path of a script: its folders have names, and none begins with a dot", name)
+	}
+	file = filepath.FromSlash(name) + ".lua"
+	if _, err := os.Stat(s.Folder); errors.Is(err, fs.ErrNotExist) {
+		return object, file, nil
+	}
+	found, err := scriptdir.List(s.Folder)
+	if err != nil {
+		return "", "", err
+	}
+	for _, c := range found.Scripts {
+		if c.Object == object {
+			return "", "", fmt.Errorf("%s is the object %s already: choose another name", filepath.Join(s.Folder, c.Path), object)
+		}
+	}
+	if _, err := os.Lstat(filepath.Join(s.Folder, file)); err == nil { // also what is no script: a link to nowhere, a pipe
+		return "", "", fmt.Errorf("%s exists already: choose another name", filepath.Join(s.Folder, file))
+	}
+	return object, file, nil
+}

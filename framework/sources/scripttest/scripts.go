@@ -1,0 +1,197 @@
+package scripttest
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Scripts names scripts on disk, for work on them without a station.
+type Scripts struct {
+	Folder   string // of a station's scripts
+	Path     string // a file or folder, in Folder or not; empty means all of Folder
+	Settings luahost.Settings
+}
+
+// Problem is what is wrong with a script on disk: it would not be served, or a test of it failed.
+type Problem struct {
+	Path      string // of the script, from where the program runs
+	Line      int    // 0 if none
+	Message   string
+	Traceback string // empty if none
+}
+
+// String gives the problem as compilers write theirs.
+func (p Problem) String() string {
+	if p.Line == 0 {
+		return p.Path + ": " + p.Message
+	}
+	return p.Path + ":" + strconv.Itoa(p.Line) + ": " + p.Message
+}
+
+var errStopped = errors.New("stopped before the end")
+
+// Check compiles and loads scripts as a station does before it serves them, and gives what is wrong with them, each
+// once, and how many there are. An error means that they cannot be read, or that ctx ended.
+func (s Scripts) Check(ctx context.Context) (problems []Problem, count int, err error) {
+	found, f, err := s.find()
+	if err != nil {
+		return nil, 0, err
+	}
+	problems = misplaced(f.path, found.Skipped)
+	for _, c := range found.Scripts {
+		if ctx.Err() != nil {
+			return nil, 0, errStopped
+		}
+		err := luahost.CheckText(c.Path, c.Text)
+		if err == nil {
+			var vm *luahost.VM
+			if vm, err = f.load(c); err == nil {
+				vm.Close()
+				continue
+			}
+		}
+		p := f.problem(filepath.Join(f.path, c.Path), err)
+		known := func(k Problem) bool { return k.String() == p.String() }
+		if !slices.ContainsFunc(problems, known) { // of a module that several require
+			problems = append(problems, p)
+		}
+	}
+	return problems, len(found.Scripts) + len(found.Skipped), nil
+}
+
+// Objects gives the ids of scripts and modules, and the folder below which a station names their files.
+func (s Scripts) Objects() (objects []id.Object, folder string, err error) {
+	found, folder, err := scriptdir.Find(s.Folder, s.Path)
+	for _, script := range found.Scripts {
+		objects = append(objects, script.Object)
+	}
+	return objects, folder, err
+}
+
+// folder is where scripts are, and what they run with.
+type folder struct {
+	path     string
+	modules  luahost.Modules
+	settings luahost.Settings
+}
+
+// find gives the scripts, and their folder with its modules.
+func (s Scripts) find() (scriptdir.Listing, *folder, error) {
+	found, path, err := scriptdir.Find(s.Folder, s.Path)
+	if err != nil {
+		return found, nil, err
+	}
+	f := &folder{path: path, modules: luahost.Modules{}, settings: s.Settings}
+	for _, m := range found.Modules {
+		f.modules[m.Module] = luahost.CompileModule(m.Module, m.Text)
+	}
+	return found, f, nil
+}
+
+// load gives a script as a station runs it, or a module as if it were one.
+func (f *folder) load(c scriptdir.Script) (*luahost.VM, error) {
+	m, isModule := f.modules[c.Module]
+	if !isModule {
+		m.Program, m.Err = luahost.Compile(c.Text)
+	}
+	if m.Err != nil {
+		return nil, m.Err
+	}
+	p, _, err := m.Program.Link(f.modules)
+	if err != nil {
+		return nil, err
+	}
+	p.Settings = f.settings
+	vm, err := p.NewVM(luahost.DefaultLimits(), nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := vm.Check(); err != nil {
+		vm.Close()
+		return nil, err
+	}
+	return vm, nil
+}
+
+// misplaced gives the scripts that are no objects.
+func misplaced(folder string, skipped []scriptdir.Skipped) (problems []Problem) {
+	for _, s := range skipped {
+		problems = append(problems, Problem{Path: filepath.Join(folder, s.Path), Message: s.Err.Error()})
+	}
+	return problems
+}
+
+// problem is why a script does not load.
+func (f *folder) problem(path string, err error) Problem {
+	e := errs.From(err)
+	return f.located(path, e.Line, e.Text(), e.Traceback)
+}
+
+// located is a failure of a script, with the script's path for the name that all scripts have. It may lie in a module.
+func (f *folder) located(path string, line int, message, traceback string) Problem {
+	file, at, message := luahost.Place(message)
+	p := Problem{Path: path, Line: cmp.Or(at, line), Message: luahost.Named(message, path), Traceback: luahost.Named(traceback, path)}
+	if file != "" { // of a module
+		p.Path = filepath.Join(f.path, file)
+	}
+	return p
+}
+
+// Tested is what became of the tests of one script.
+type Tested struct {
+	Path    string
+	Problem *Problem // why it does not load; its tests were not run then
+	Report  model.TestReport
+
+	folder *folder
+}
+
+// Failure gives what is wrong in a test that failed.
+func (t Tested) Failure(r model.TestResult) Problem {
+	return t.folder.located(t.Path, r.Line, r.Reason, r.Traceback)
+}
+
+// Test runs the tests of scripts, one after another, and gives each script with
+// tests or a problem to each. only selects tests by their names; nil means all.
+func (s Scripts) Test(ctx context.Context, only *regexp.Regexp, each func(Tested)) error {
+	found, f, err := s.find()
+	if err != nil {
+		return err
+	}
+	for _, p := range misplaced(f.path, found.Skipped) {
+		each(Tested{Path: p.Path, Problem: &p})
+	}
+	for _, c := range found.Scripts {
+		t := Tested{Path: filepath.Join(f.path, c.Path), folder: f}
+		load := func() (*luahost.VM, error) { return f.load(c) }
+		t.Report, err = Run(ctx, load, Options{
+			Object: c.Object, Station: "test", Version: 1, Limits: kernel.DefaultLimits(), Only: only,
+		})
+		if ctx.Err() != nil {
+			return errStopped
+		}
+		switch {
+		case errs.Is(err, errs.Source):
+			wrong := f.problem(t.Path, err)
+			t.Problem = &wrong
+		case err != nil:
+			return err
+		}
+		if t.Problem != nil || len(t.Report.Tests) > 0 {
+			each(t)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,167 @@
+package sources
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// refuse leaves the version in service that is, since a text does not load. text is nil if the file cannot be read.
+func (o *Objects) refuse(ctx context.Context, at place, text []byte, info storage.ObjectInfo, why error) error {
+	serving, err := o.keep(ctx, at, text, info, why)
+	if err != nil {
+		return err
+	}
+	e := errs.From(why)
+	file, line, message := luahost.Place(e.Text())
+	t := model.Trouble{Kind: model.Refused, File: cmp.Or(file, at.path), Line: cmp.Or(line, e.Line), Message: message, Serving: serving}
+	if text != nil {
+		t.Hash = storage.Hash(text)
+	}
+	o.trouble(ctx, at, t)
+	return nil
+}
+
+// contradict leaves an edit of an older version alone, unless it never loaded.
+func (o *Objects) contradict(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) error {
+	if replaced, err := o.replaceBroken(ctx, at, file, info); replaced || err != nil {
+		return err
+	}
+	serving, err := o.keep(ctx, at, file.Text, info, nil)
+	if err != nil {
+		return err
+	}
+	message := fmt.Sprintf("the file is a change of version %d, and the newest is version %d: put that one's changes into the file too and run \"station save %s %s\" where the station was started, or remove the file to have the newest version written",
+		info.Working, info.Head, at.object, o.Folder.Path(at.path))
+	o.trouble(ctx, at, model.Trouble{Kind: model.Conflict, Hash: file.Hash, File: at.path, Serving: serving, Message: message})
+	return nil
+}
+
+// replaceBroken writes the newest version, which did not come from the file, over a text that does not load, and says
+// whether it did.
+func (o *Objects) replaceBroken(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) (bool, error) {
+	if broken, err := o.keepBroken(ctx, at, file, info.Head); !broken || err != nil {
+		return false, err
+	}
+	return true, o.refresh(ctx, at, &file, info)
+}
+
+// keepBroken has the object's log keep what its file holds, since a version takes its place. That is done only for a text
+// that does not load. A file in conflict is left alone: somebody may have begun to merge it.
+func (o *Objects) keepBroken(ctx context.Context, at place, file scriptdir.Script, version uint64) (broken bool, err error) {
+	if at.module != "" || o.troubleOf(at.object).Kind == model.Conflict {
+		return false, nil
+	}
+	if _, err := o.script("", file.Text).check(); !errs.Is(err, errs.Source) {
+		return false, err
+	}
+	var text any = string(file.Text)
+	if !utf8.Valid(file.Text) {
+		text = file.Text // which JSON has as Base64
+	}
+	message := fmt.Sprintf("%s held a text that does not load: version %d takes its place, and this entry keeps it", at.path, version)
+	err = o.note(ctx, at.object, storage.Warning, message, map[string]any{"code": "source_replaced", "path": at.path, "text": text})
+	return err == nil, err
+}
+
+func (o *Objects) note(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
+	text, err := json.Marshal(fields)
+	if err != nil {
+		return err
+	}
+	return o.Dispatch.Note(ctx, object, level, message, text)
+}
+
+// trouble notes what is wrong with an object's file, and says it once: in the station's log, and in the
+// object's own if that can be stored.
+func (o *Objects) trouble(ctx context.Context, at place, t model.Trouble) {
+	t.Time = time.Now().UTC().Truncate(time.Microsecond)
+	o.mu.Lock()
+	was := o.troubles[at.object]
+	again := was.Kind == t.Kind && was.Hash == t.Hash && was.Message == t.Message
+	if again {
+		t.Time = was.Time
+	}
+	o.troubles[at.object] = t
+	o.mu.Unlock()
+	if again {
+		return
+	}
+	o.Dispatch.Changes.Touch(at.object)
+	log, message := o.Log.Error, map[model.TroubleKind]string{
+		model.Refused: "script does not load", model.Conflict: "script is in conflict", model.Pending: "object is out of service", model.Behind: "script is behind",
+	}[t.Kind]
+	if t.Kind == model.Pending && t.Serving > 0 {
+		log, message = o.Log.Warn, "script is pending"
+	}
+	where := t.File
+	if t.Line > 0 {
+		where = fmt.Sprintf("%s:%d", t.File, t.Line)
+	}
+	text := where + ": " + t.Message
+	if at.module != "" {
+		log(strings.NewReplacer("script", "module", "object", "module").Replace(message), "module", at.module, "path", at.path, "kind", t.Kind, "serving_version", t.Serving, "error", text)
+		return
+	}
+	log(message, "object", at.object, "path", at.path, "serving_version", t.Serving, "error", text)
+	if t.Kind == model.Pending {
+		return // there is nothing to write it to
+	}
+	err := o.note(ctx, at.object, storage.Error, text, map[string]any{"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving})
+	if err != nil {
+		o.Log.Warn("an object's log does not tell what is wrong with its script", "object", at.object, "error", err)
+	}
+}
+
+// untrouble says that an object runs what its file holds.
+func (o *Objects) untrouble(at place) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if _, had := o.troubles[at.object]; had {
+		delete(o.troubles, at.object)
+		o.Dispatch.Changes.Touch(at.object)
+	}
+	delete(o.unsure, at.object)
+}
+
+// troubleOf gives what is wrong with an object's file; without a kind if nothing is.
+func (o *Objects) troubleOf(object id.Object) model.Trouble {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return o.troubles[object]
+}
+
+// Troubles gives what is wrong with the files of objects and modules. It looks at no file, so it does not know of two for one object.
+func (o *Objects) Troubles() map[id.Object]model.Trouble {
+	o.mu.RLock()
+	defer o.mu.RUnlock()
+	return maps.Clone(o.troubles)
+}
+
+// Trouble gives what is wrong with an object's file, or that there is another file for the object;
+// without a kind if nothing is.
+func (o *Objects) Trouble(s Served) model.Trouble {
+	t := o.troubleOf(s.Object)
+	if t.Kind != "" {
+		return t
+	}
+	for _, twin := range o.Folder.Twins(s.Object) {
+		if twin.Path != s.Path {
+			left := scriptdir.Twice{Object: s.Object, Path: twin.Path, Other: s.Path}
+			return model.Trouble{Kind: model.Refused, Time: twin.Changed, File: twin.Path, Message: left.Error(), Serving: s.Version}
+		}
+	}
+	return t
+}

@@ -1,0 +1,63 @@
+package sources
+
+import (
+	"testing"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const latin = "\n-- caf\xe9\n"
+
+// TestNotUTF8: a text that is not UTF-8 is refused at every door, with its line.
+func TestNotUTF8(t *testing.T) {
+	b := newBench(t, "a.lua", "require 'm'\n"+returns("one"), "lib/m.lua", "return 1")
+	refused := func() {
+		t.Helper()
+		for _, object := range []id.Object{"a", "new", "lib_m", "lib_new"} {
+			b.until(string(object)+" is refused", func() bool {
+				got := b.troubleOf(object)
+				return got.Kind == model.Refused && got.Line == 2 && got.Message == "the byte 0xe9 is not UTF-8: save the script as UTF-8"
+			})
+		}
+		b.expect("a", "one")
+		b.expect("new", "source_invalid")
+	}
+	b.save("lib/m.lua", latin+"return 2")
+	b.save("lib/new.lua", latin+"return 2")
+	b.save("a.lua", latin+returns("two"))
+	b.save("new.lua", latin+returns("new"))
+	refused()
+	b.restart()
+	refused()
+	b.save("user.lua", "require 'new'\n"+returns("user"))
+	b.expect("user", "source_invalid")
+	b.wantVersions("a", "require 'm'\n"+returns("one"))
+}
+
+// TestOldVersionNotUTF8: what an earlier station took serves on, byte for byte, also
+// when it is rolled back to or imported.
+func TestOldVersionNotUTF8(t *testing.T) {
+	b := newBench(t, "lib/m.lua", "return 1")
+	old := latin + "require 'm'\n" + returns("old")
+	b.must(b.put("a", old)) // past the door
+	b.restart()
+	b.expect("a", "old")
+	b.save("lib/m.lua", "return 2")
+	b.until("it has the newer module", func() bool { return b.info("a").Head == 2 })
+	b.save("a.lua", returns("new"))
+	b.expect("a", "new")
+	_, err := b.rollback("a", 1)
+	b.must(err)
+	b.expect("a", "old")
+	if got := b.file("a.lua"); got != old {
+		t.Errorf("the file holds %q", got)
+	}
+	_, err = b.importAs("b", b.export("a"))
+	b.must(err)
+	b.expect("b", "old")
+	b.restart()
+	b.expect("a", "old")
+	b.expect("b", "old")
+	b.wantVersions("a", old, old, returns("new"), old)
+}

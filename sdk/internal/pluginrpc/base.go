@@ -1,0 +1,102 @@
+package pluginrpc
+
+import (
+	"context"
+
+	"google.golang.org/grpc"
+
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+// report is what a plugin counts, and what Go tells of its process.
+type report struct {
+	Figures []plugin.Figure
+	Runtime plugin.Runtime
+}
+
+// base is plugin.Plugin over gRPC.
+var base = Service(
+	"station.Plugin",
+	Handle("Info", func(p plugin.Plugin, _ context.Context, _ Nothing) (plugin.Info, error) { return p.Info(), nil }),
+	Handle("Configure", func(p plugin.Plugin, ctx context.Context, c plugin.Config) (Nothing, error) {
+		if _, err := id.ParseStation(string(c.Station)); err != nil {
+			return false, errs.From(err)
+		}
+		return false, p.Configure(ctx, c)
+	}),
+	Handle("Health", func(p plugin.Plugin, ctx context.Context, _ Nothing) (plugin.Health, error) {
+		return p.Health(ctx), nil
+	}),
+	Handle("Figures", func(p plugin.Plugin, ctx context.Context, _ Nothing) (report, error) {
+		return report{p.Figures(ctx), plugin.ReadRuntime()}, nil
+	}),
+	Handle("Close", func(p plugin.Plugin, ctx context.Context, _ Nothing) (Nothing, error) { return false, p.Close(ctx) }),
+)
+
+// RegisterBase serves plugin.Plugin.
+func RegisterBase(s grpc.ServiceRegistrar, p plugin.Plugin) { s.RegisterService(base, p) }
+
+// Base is the calling side of plugin.Plugin, to be embedded in the client of a contract.
+type Base struct {
+	conn *grpc.ClientConn
+}
+
+// NewBase gives the Base over a connection.
+func NewBase(conn *grpc.ClientConn) Base { return Base{conn} }
+
+// AskInfo is plugin.Plugin's Info with the error that a connection may give, or
+// errs.Invalid for options whose declaration is not sound.
+func (b Base) AskInfo(ctx context.Context) (plugin.Info, error) {
+	i, err := Ask[plugin.Info](ctx, b.conn, base, "Info", Nothing(false))
+	if err != nil {
+		return plugin.Info{}, err
+	}
+	return i, i.Options.Check()
+}
+
+// Configure implements plugin.Plugin.
+func (b Base) Configure(ctx context.Context, c plugin.Config) error {
+	_, err := Ask[Nothing](ctx, b.conn, base, "Configure", c)
+	return err
+}
+
+// Health implements plugin.Plugin. A plugin that does not answer is not well.
+func (b Base) Health(ctx context.Context) plugin.Health {
+	h, err := b.Ping(ctx)
+	if err != nil {
+		return plugin.Health{Problem: "The plugin does not answer: " + err.Error()}
+	}
+	return h
+}
+
+// Ping asks for the plugin's health, telling an unwell plugin from a silent one.
+func (b Base) Ping(ctx context.Context) (plugin.Health, error) {
+	return Ask[plugin.Health](ctx, b.conn, base, "Health", Nothing(false))
+}
+
+// Figures implements plugin.Plugin. A plugin that does not answer has none.
+func (b Base) Figures(ctx context.Context) []plugin.Figure {
+	list, _, err := b.AskFigures(ctx)
+	if err != nil {
+		return nil
+	}
+	return list
+}
+
+// AskFigures gives the plugin's figures, with what Go tells of its process. Errors: also
+// errs.Invalid for figures that are not sound.
+func (b Base) AskFigures(ctx context.Context) ([]plugin.Figure, plugin.Runtime, error) {
+	r, err := Ask[report](ctx, b.conn, base, "Figures", Nothing(false))
+	if err != nil {
+		return nil, plugin.Runtime{}, err
+	}
+	return r.Figures, r.Runtime, plugin.CheckFigures(r.Figures)
+}
+
+// Close implements plugin.Plugin.
+func (b Base) Close(ctx context.Context) error {
+	_, err := Ask[Nothing](ctx, b.conn, base, "Close", Nothing(false))
+	return err
+}

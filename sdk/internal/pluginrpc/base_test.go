@@ -1,0 +1,71 @@
+package pluginrpc_test
+
+import (
+	"context"
+	"net"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	goplugin "github.com/hashicorp/go-plugin"
+	"google.golang.org/grpc"
+
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
+	"github.com/dbbasic/station/sdk/internal/plugintest"
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+// side is a plugin that has nothing but what all have, or the kernel's side of it.
+type side struct {
+	goplugin.NetRPCUnsupportedPlugin
+	plugin.Plugin
+}
+
+func (s side) GRPCServer(_ *goplugin.GRPCBroker, g *grpc.Server) error {
+	pluginrpc.RegisterBase(g, s.Plugin)
+	return nil
+}
+
+func (side) GRPCClient(_ context.Context, _ *goplugin.GRPCBroker, conn *grpc.ClientConn) (any, error) {
+	return pluginrpc.NewBase(conn), nil
+}
+
+// filled is a plugin that gives all that there is.
+type filled struct {
+	plugin.Plugin
+	info    plugin.Info
+	config  plugin.Config
+	figures []plugin.Figure
+}
+
+func (f *filled) Info() plugin.Info                       { return f.info }
+func (f *filled) Figures(context.Context) []plugin.Figure { return f.figures }
+
+func (f *filled) Configure(_ context.Context, c plugin.Config) error {
+	f.config = c
+	return nil
+}
+
+// TestBase: what all plugins have crosses with every field, and with text that is not UTF-8.
+func TestBase(t *testing.T) {
+	f := &filled{info: plugin.Info{Name: "x", Kind: plugin.Transport, Version: "2", Options: plugin.Schema{
+		{Name: "n", Type: plugin.Integer, Default: "7", Min: -1, Max: 9, Doc: "A number."},
+		{Name: "s", Type: plugin.String, Default: "a", OneOf: []string{"a", "b"}, Doc: "A text."},
+	}}, figures: []plugin.Figure{{
+		Name: "n", Help: "Help.", Type: plugin.Histogram, Label: "l", Bounds: []float64{0.5, 1},
+		Samples: []plugin.Sample{{Label: "a", Value: 1.5, Counts: []uint64{1, 2, 3}}, {Label: "b", Counts: []uint64{0, 0, 0}}},
+	}}}
+	raw, disconnect := plugintest.Connect(t, func(*net.UnixConn) goplugin.GRPCPlugin { return side{Plugin: f} })
+	defer disconnect()
+	b := raw.(pluginrpc.Base)
+	if i, err := b.AskInfo(t.Context()); err != nil || !cmp.Equal(i, f.info) {
+		t.Errorf("%v: %s", err, cmp.Diff(f.info, i))
+	}
+	c := plugin.Config{Station: "here", DataDir: "/data", Boot: 7, Options: map[string]string{"fsync": "never", "": "", "\xff": "a\xfe\n"}}
+	if err := b.Configure(t.Context(), c); err != nil || !cmp.Equal(c, f.config) {
+		t.Errorf("%v: %s", err, cmp.Diff(c, f.config))
+	}
+	list, r, err := b.AskFigures(t.Context())
+	if err != nil || !cmp.Equal(list, f.figures) || r.Goroutines == 0 || r.Heap == 0 || r.Memory == 0 {
+		t.Errorf("%v: %+v, %s", err, r, cmp.Diff(f.figures, list))
+	}
+}

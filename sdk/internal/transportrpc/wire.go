@@ -1,0 +1,214 @@
+package transportrpc
+
+import (
+	"net/http"
+
+	"github.com/dbbasic/station/sdk/internal/pluginrpc"
+)
+
+// request is an HTTP request as one frame.
+type request struct {
+	method string
+	target string // as the client wrote it: a path with its query, or a whole URL
+	host   string
+	remote string // the client's address
+	old    bool   // HTTP/1.0
+	header http.Header
+	body   []byte
+	broken uint64 // how the body ended, see the constants
+	length int64  // of the body; -1 where the client did not say
+	stream uint64 // the number of the stream that the request has, or may get for its answer
+	upload bool   // the stream brings the body
+}
+
+// How a body ended.
+const (
+	whole = iota
+	tooSlow
+	cutOff
+)
+
+// response is the answer to a request as one frame.
+type response struct {
+	status int // 0 for one that broke off
+	header http.Header
+	body   []byte
+	more   bool   // the stream brings the body, of which there is none here
+	unread bool   // nobody has read the body of the request to its end
+	path   string // of the request, as logs may have it; see transport.Transport
+}
+
+// exchange is how both look on the link.
+var exchange = pluginrpc.Method[request, response]{
+	Name:   "http",
+	Req:    pluginrpc.Format[request]{Size: sizeOfRequest, Append: appendRequest, Parse: parseRequest},
+	Result: pluginrpc.Format[response]{Size: sizeOfResponse, Append: appendResponse, Parse: parseResponse},
+}
+
+// perField is the most bytes that a field takes beside its value.
+const perField = 12
+
+// The numbers of the fields that requests and responses have in common.
+const (
+	fieldBody  = 1
+	fieldName  = 2 // of a header; its values follow
+	fieldValue = 3
+)
+
+func sizeOfHeader(h http.Header) int {
+	n := 0
+	for name, values := range h {
+		n += len(name) + perField
+		for _, v := range values {
+			n += len(v) + perField
+		}
+	}
+	return n
+}
+
+func appendHeader(b []byte, h http.Header) []byte {
+	for name, values := range h {
+		if len(values) == 0 {
+			continue
+		}
+		b = pluginrpc.AppendText(b, fieldName, name)
+		b = pluginrpc.AppendTexts(b, fieldValue, values)
+	}
+	return b
+}
+
+// reader reads the fields of a frame. All texts behind the body share the memory of one.
+type reader struct {
+	pluginrpc.Reader
+	text string // ends where the frame does
+}
+
+// String takes a field that is a text.
+func (r *reader) String() string {
+	if r.text == "" {
+		r.text = string(r.B)
+	}
+	n := len(r.Bytes())
+	end := len(r.text) - len(r.B)
+	return r.text[end-n : end]
+}
+
+// headerReader collects headers. Nearly all have one value, and these lie in one array.
+type headerReader struct {
+	header http.Header
+	name   string
+	space  []string
+}
+
+func (r *headerReader) add(value string) {
+	if old := r.header[r.name]; old != nil {
+		r.header[r.name] = append(old, value)
+		return
+	}
+	if len(r.space) == cap(r.space) {
+		r.space = make([]string, 0, 12)
+	}
+	r.space = append(r.space, value)
+	n := len(r.space)
+	r.header[r.name] = r.space[n-1 : n : n]
+}
+
+func sizeOfRequest(q *request) int {
+	return 10*perField + len(q.method) + len(q.target) + len(q.host) + len(q.remote) + len(q.body) + sizeOfHeader(q.header)
+}
+
+func appendRequest(b []byte, q *request) ([]byte, error) {
+	b = pluginrpc.AppendText(b, fieldBody, q.body)
+	b = pluginrpc.AppendText(b, 4, q.method)
+	b = pluginrpc.AppendText(b, 5, q.target)
+	b = pluginrpc.AppendText(b, 6, q.host)
+	b = pluginrpc.AppendText(b, 7, q.remote)
+	b = pluginrpc.AppendNumber(b, 8, bit(q.old))
+	b = pluginrpc.AppendNumber(b, 9, q.broken)
+	b = pluginrpc.AppendNumber(b, 10, uint64(q.length))
+	b = pluginrpc.AppendNumber(b, 11, q.stream)
+	b = pluginrpc.AppendNumber(b, 12, bit(q.upload))
+	return appendHeader(b, q.header), nil
+}
+
+func parseRequest(b []byte) (q request, err error) {
+	r, h := reader{Reader: pluginrpc.Reader{B: b}}, headerReader{header: make(http.Header, 8)}
+	for field := r.Next(); field != 0; field = r.Next() {
+		switch field {
+		case fieldBody:
+			q.body = r.Copy()
+		case fieldName:
+			h.name = r.String()
+		case fieldValue:
+			h.add(r.String())
+		case 4:
+			q.method = r.String()
+		case 5:
+			q.target = r.String()
+		case 6:
+			q.host = r.String()
+		case 7:
+			q.remote = r.String()
+		case 8:
+			q.old = r.Number() != 0
+		case 9:
+			q.broken = r.Number()
+		case 10:
+			q.length = int64(r.Number())
+		case 11:
+			q.stream = r.Number()
+		case 12:
+			q.upload = r.Number() != 0
+		default:
+			r.Skip()
+		}
+	}
+	q.header = h.header
+	return q, r.Err()
+}
+
+func sizeOfResponse(a *response) int {
+	return 6*perField + len(a.body) + len(a.path) + sizeOfHeader(a.header)
+}
+
+func appendResponse(b []byte, a *response) ([]byte, error) {
+	b = pluginrpc.AppendText(b, fieldBody, a.body)
+	b = pluginrpc.AppendNumber(b, 4, uint64(a.status))
+	b = pluginrpc.AppendNumber(b, 5, bit(a.more))
+	b = pluginrpc.AppendNumber(b, 6, bit(a.unread))
+	b = pluginrpc.AppendText(b, 7, a.path)
+	return appendHeader(b, a.header), nil
+}
+
+func parseResponse(b []byte) (a response, err error) {
+	r, h := reader{Reader: pluginrpc.Reader{B: b}}, headerReader{header: make(http.Header, 8)}
+	for field := r.Next(); field != 0; field = r.Next() {
+		switch field {
+		case fieldBody:
+			a.body = r.Copy()
+		case fieldName:
+			h.name = r.String()
+		case fieldValue:
+			h.add(r.String())
+		case 4:
+			a.status = int(r.Number())
+		case 5:
+			a.more = r.Number() != 0
+		case 6:
+			a.unread = r.Number() != 0
+		case 7:
+			a.path = r.String()
+		default:
+			r.Skip()
+		}
+	}
+	a.header = h.header
+	return a, r.Err()
+}
+
+func bit(b bool) uint64 {
+	if b {
+		return 1
+	}
+	return 0
+}
