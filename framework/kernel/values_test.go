@@ -16,7 +16,7 @@ import (
 // restart and after export and import, and is what storage holds; any other is
 // refused with the path of the culprit, and changes nothing.
 func TestStateValuesReadTheSameEverywhere(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	testenv.Checks(t, 10, 100)
 	rapid.Check(t, func(rt *rapid.T) {
 		values := rapid.SliceOfN(luaValues(), 1, 12).Draw(rt, "values")

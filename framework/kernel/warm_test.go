@@ -46,7 +46,7 @@ func TestDurableCommitsAreLetGo(t *testing.T) {
 
 // Objects that were called once do not stay in memory, and answer as before.
 func TestManyObjectsNeedTheBudgetOnly(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	objects, budget := 2_500, 2<<20
 	if testenv.All() {
 		objects, budget = 10_000, 8<<20
@@ -81,7 +81,7 @@ func TestManyObjectsNeedTheBudgetOnly(t *testing.T) {
 
 // What an object is counted with is about what it takes.
 func TestWeightIsTrue(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	for name, source := range map[string]string{
 		"small": `function GET() state.set("k", 1) end`,
 		"keys":  `function GET() for i = 1, 1000 do state.set("key" .. i, i) end end`,

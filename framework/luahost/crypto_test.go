@@ -140,7 +140,7 @@ func TestCryptoErrors(t *testing.T) {
 
 // TestCryptoIsCharged: the work of each function ends a call that repeats it.
 func TestCryptoIsCharged(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	limits := quick()
 	limits.Time = time.Minute // a busy machine may need more than a call has
 	ends := func(source, code string) {

@@ -161,7 +161,7 @@ func (w *writer) expand(placeholder byte, levels int) string {
 
 // TestGrammar: what the grammar makes is Lua, and uses every function there is.
 func TestGrammar(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 0))

@@ -35,7 +35,7 @@ func (n *nursery) survive(t *testing.T, source string) report {
 // an answer or an error that is known, and the child lives on, no larger than
 // its limits make it.
 func FuzzProgram(f *testing.F) {
-	testenv.Plain(f)
+	testenv.SkipIfRace(f)
 	if attacks, near := hostileScripts(f); flag.Lookup("test.fuzz").Value.String() != "" { // else TestHostileScripts and TestNearScripts run them
 		for _, s := range slices.Concat(attacks, near) {
 			f.Add(true, []byte(s.Source))

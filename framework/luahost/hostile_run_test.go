@@ -122,7 +122,7 @@ func TestHostileScripts(t *testing.T) {
 // TestNearScripts runs what stays just below each limit, with a station's limits
 // but for the time.
 func TestNearScripts(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	limits := DefaultLimits()
 	limits.Time = time.Minute
 	_, near := hostileScripts(t)

@@ -14,7 +14,7 @@ import (
 )
 
 func TestHostile(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	ones := strings.Repeat("1,", 150) // fills the stack in few steps
 	goroutines := runtime.NumGoroutine()
 	for _, c := range []struct{ body, code string }{

@@ -37,7 +37,7 @@ var loops = []string{
 // The judge is the library, which compiles the same well where nothing leads back to
 // a jump: there a call without effect stands in front of every statement.
 func TestJumps(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	const frame = `local x, n, t, out = 4, 3, { calls = 0 }, {} -- the library closes locals too soon at a goto, so those captured do not change
 		local function say(v) out[#out + 1] = tostring(v) end
 		local function more() t.calls = t.calls + 1 return t.calls < 3 end

@@ -9,7 +9,7 @@ import (
 
 // TestLargeKeys: a large number as a key costs what a text costs, whoever sends it.
 func TestLargeKeys(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	for _, c := range [][2]string{
 		{"local seen = {} for id = 5012345, 5022345 do seen[id] = true end return tostring(seen[5012345]) .. tostring(seen[5]) .. #seen", "truenil0"},
 		{"local t = { 1, 2 } t[1048575], t[1048576] = 5, 6 return t[1048575] + t[1048576]", "11"},

@@ -83,7 +83,7 @@ func TestGotoLikeLua(t *testing.T) { likeLua(t, "lua5.2", gotoRules) }
 
 // likeLua compares what random programs print here and in an interpreter, and shows the shortest that differs.
 func likeLua(t *testing.T, interpreter string, rules map[byte]rule) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	number := max(500, programs())
 	random := drawn(t, number)
 	differ, shortest, difference := 0, "", ""

@@ -84,7 +84,7 @@ func TestPatternErrors(t *testing.T) {
 // the meter. Each body ends with the limit that it breaks, soon after a
 // deadline of 50 ms or 1,000,000 steps, by itself, in pcall and in a coroutine.
 func TestHostileText(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	const a30 = `local a = ("a"):rep(30000) `
 	type attack struct{ body, code string }
 	for _, c := range testenv.Some([]attack{

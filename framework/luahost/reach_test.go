@@ -13,7 +13,7 @@ import (
 // TestPayloadMemory: what a request brings counts before the script begins, and
 // when its parts are read.
 func TestPayloadMemory(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	var form []model.Field
 	for range 20_000 {
 		form = append(form, model.Field{Name: strings.Repeat("n", 100) + string(rune('a'+len(form)%26)) + strings.Repeat("m", len(form)/26%100), Value: strings.Repeat("v", 2000)})

@@ -106,7 +106,7 @@ func TestOutcomes(t *testing.T) {
 // A `fail` can be caught in the text of a test, and nowhere else: what a test
 // calls behaves as in a call.
 func TestOnlyTheTextOfATestCatchesFail(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	for _, body := range []string{
 		`local ok, e = pcall(POST) assert(not ok and e.status == 422 and e.code == "text_required" and e.message == "Send a text.")`,
 		`assert(not xpcall(POST, function(e) assert(e.code == "text_required") end))`,

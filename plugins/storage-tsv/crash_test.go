@@ -445,7 +445,7 @@ var (
 // that was acknowledged is there, whole, and nothing else is; where commits are
 // not synced one by one, a power cut takes only the last of them.
 func TestCrashEverywhere(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	seeds := uint64(*crashSeeds)
 	runs, renamed := 0, map[string]int{}
 	for seed := range seeds {

@@ -168,7 +168,7 @@ func (p *specimen) between(used []byte, from int) (keys []string) {
 // succeeds, every commit and line that does not hold the byte is there, what is lost is
 // reported, and the store goes on.
 func TestEveryByte(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	runs := 0
 	for _, journal := range []string{"pending", "carried", "single"} {
 		p := newSpecimen(t, journal)

@@ -301,7 +301,7 @@ var hotKey = testenv.Count("hot-key", 5_000, 20_000, "times that TestHotKey incr
 // TestHotKey increments one counter many times, a million in a soak: what is left
 // on disk is bounded by the figures, and not by the count.
 func TestHotKey(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	times := hotKey()
 	f := newFolder(t)
 	s := f.open()
@@ -411,7 +411,7 @@ func TestReadersAndMerges(t *testing.T) {
 // TestStateProperty compares Load and State with a map, over random commits,
 // rounds, closes and kills.
 func TestStateProperty(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	testenv.Checks(t, 3, checks)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp(t.TempDir(), "")

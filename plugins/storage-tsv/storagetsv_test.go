@@ -37,7 +37,7 @@ func TestContract(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			if name != "Eager" { // which does the most at once
-				testenv.Plain(t)
+				testenv.SkipIfRace(t)
 			}
 			storagetest.Run(t, open)
 		})

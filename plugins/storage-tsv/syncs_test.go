@@ -275,7 +275,7 @@ func crashes(name string, n int, draw func(i int) (seed uint64, f fate, at int),
 // TestEverySyncCounts leaves out each sync of the product in turn: a test that
 // cuts the power must fail. What no test misses is no promise, and costs time.
 func TestEverySyncCounts(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	testenv.Long(t)
 	began := time.Now()
 	sites := syncSites(t)

@@ -13,7 +13,7 @@ import (
 
 var (
 	histories = testenv.Count("histories", int(kinds), usual, "how many histories the simulation runs")
-	first     = flag.Int64("seed", 0, "the seed of the first history; with -histories 1 its story is told")
+	first     = flag.Int64("first-history", 0, "the seed of the first history; with -histories 1 its story is told")
 )
 
 // one processor makes a history replay exactly: goroutines run in the same order then.
@@ -38,7 +38,7 @@ func TestHistories(t *testing.T) {
 
 // The judge finds faults that are planted.
 func TestPlantedFaults(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	testenv.Long(t)
 	one(t)
 	for _, fault := range []string{plantGap, plantAsk, plantShort, plantDrop} {

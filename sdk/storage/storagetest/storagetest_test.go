@@ -22,7 +22,7 @@ import (
 )
 
 func TestMemory(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	testenv.Long(t) // TestMemoryThroughGRPC does the same
 	Run(t, maker(NewMemory()))
 }
@@ -109,7 +109,7 @@ var badVerb = regexp.MustCompile(`%!.?\(`)
 // TestPlantedFaults breaks a correct store in one way at a time. The check
 // that is named must see it.
 func TestPlantedFaults(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	for _, f := range testenv.Some(append(slices.Concat(fileFaults, workingFaults, dueFaults, forgetFaults, placeFaults), []fault{
 		{"a declaration that is not sound", "Plugin", func(s storage.Storage) storage.Storage {
 			return optioned{Storage: s, option: plugin.Option{Name: "Colour"}}

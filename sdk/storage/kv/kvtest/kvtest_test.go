@@ -49,7 +49,7 @@ func verdict(t *testing.T, c check, open opener) []string {
 // TestPlantedFaults breaks a correct database in one way at a time. The check that
 // is named must see it.
 func TestPlantedFaults(t *testing.T) {
-	testenv.Plain(t)
+	testenv.SkipIfRace(t)
 	type planted struct {
 		name, check string
 		fault       fault

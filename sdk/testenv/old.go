@@ -1,5 +1,3 @@
-// Package testenv says how much the tests do. "go test ./..." tries each promise with small counts and is
-// quick; STATION_TESTS=all, which make check sets, has them do all that they can.
 package testenv
 
 import (
@@ -10,17 +8,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 )
 
 // Variable has the tests do everything if its value is "all".
 const Variable = "STATION_TESTS"
-
-// Patience is how long a test waits for what must happen. It says nothing of the station: the machine
-// may do other things. It is below the limit of "go test", so that the test can say what did not happen.
-const Patience = 5 * time.Minute
 
 // All reports whether the tests do everything. Ask while a test runs, not before: go test caches
 // results, and notices the variable only then.
@@ -84,28 +77,6 @@ func Checks(t testing.TB, few, all int) {
 	}
 	if err := flag.Set("rapid.checks", strconv.Itoa(few)); err != nil {
 		t.Fatal(err)
-	}
-}
-
-// Main runs tests that mostly wait, so many at once, unless -parallel says how many.
-func Main(m *testing.M, atOnce int) int {
-	flag.Parse()
-	given := false
-	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
-	if !given {
-		if err := flag.Set("test.parallel", strconv.Itoa(atOnce)); err != nil {
-			panic(err)
-		}
-	}
-	return m.Run()
-}
-
-var parallel sync.Map // tests
-
-// Parallel has a test run beside others. A helper may call it, since once more does nothing.
-func Parallel(t *testing.T) {
-	if _, is := parallel.LoadOrStore(t, true); !is {
-		t.Parallel()
 	}
 }
 
