@@ -155,9 +155,6 @@ func (o *object) store(ctx context.Context, c storage.Commit) (*pending, error) 
 	o.dropVM() // a script may remember what it has read
 	tx := &transaction{o: o}
 	tx.apply(c.State, c.Files)
-	if c.Due == 0 { // an older station says none
-		c.Due = l.firstDue()
-	}
 	p, err := o.submit(&pending{o: o, live: l, commit: c, size: sizeOf(&c), done: make(chan struct{}), copied: true}, &c)
 	if err != nil {
 		tx.undo()

@@ -53,7 +53,7 @@ func (b Branch) validate() error {
 func (b Branch) Name() string {
 	p := b.Place.Position
 	name := fmt.Sprintf("%s.%s.%d-%d", b.Object, b.Station, p.Epoch(), p.Number())
-	if b.Place == lineage.PlaceAt(p, "") { // of an older build
+	if b.Place == lineage.PlaceAt(p, "") { // the commit has no run ID: it was written before the station was in a cluster
 		return name
 	}
 	return fmt.Sprintf("%s-%x", name, b.Place.Run)

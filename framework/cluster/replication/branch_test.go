@@ -20,8 +20,8 @@ func TestLongNames(t *testing.T) {
 	}
 }
 
-// TestOlderNames: branches that an older build has set aside keep their names.
-func TestOlderNames(t *testing.T) {
+// TestNamesWithoutRun checks the names of branches that were written before the station was in a cluster.
+func TestNamesWithoutRun(t *testing.T) {
 	for _, name := range []string{"visits.station1.3-120", "a.b.s-1.0-7"} {
 		if b, ok := parseBranch(name); !ok || b.Name() != name {
 			t.Errorf("%s is read as %+v, whose name is %s", name, b, b.Name())
