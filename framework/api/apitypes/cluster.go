@@ -1,0 +1,131 @@
+package apitypes
+
+import "github.com/dbbasic/station/sdk/id"
+
+// Endpoint is the address of a station's HTTP API. Its fields are zero if the address is unknown or a Unix socket.
+type Endpoint struct {
+	Host string `json:"host"`
+	Port int    `json:"port"`
+	URL  string `json:"url"`
+}
+
+// ClusterInfo describes the responding station.
+type ClusterInfo struct {
+	OK
+	StationID id.Station `json:"station_id"`
+	IsLeader  bool       `json:"is_master"` // a standalone station is its own leader
+	Role      string     `json:"role"`      // master or station
+	Endpoint
+	ClusterEndpoint string `json:"cluster_endpoint"` // URL followed by "/cluster"
+}
+
+// StationList holds the stations of the cluster, sorted by ID.
+type StationList struct {
+	OK
+	StationID   id.Station `json:"station_id"` // of the responding station
+	IsLeader    bool       `json:"is_master"`  // of the responding station
+	Stations    []Station  `json:"stations"`
+	Count       int        `json:"count"`
+	ActiveCount int        `json:"active_count"`
+}
+
+// Station is a member of the cluster.
+type Station struct {
+	StationID id.Station `json:"station_id"`
+	Endpoint
+	LastHeartbeat  Time           `json:"last_heartbeat"`
+	IsActive       bool           `json:"is_active"` // the station is reachable
+	Version        string         `json:"version"`   // of its binary
+	Metrics        StationMetrics `json:"metrics"`
+	ClusterAddress string         `json:"cluster_address"` // HOST:PORT for the other stations; empty if standalone
+	IsLeader       bool           `json:"is_master"`
+	IsVoter        bool           `json:"is_voter"`
+	Homes          int            `json:"homes"`       // objects whose home it is
+	TakingOver     int            `json:"taking_over"` // of these, objects that are still moving to it
+	IsDrained      bool           `json:"is_drained"`
+	IsSyncing      bool           `json:"is_syncing"`  // it is still catching up after its start
+	LagSeconds     float64        `json:"lag_seconds"` // age of the oldest change that it has not replicated
+}
+
+// StationMetrics reports the load on a station's machine.
+type StationMetrics struct {
+	CPUPercent    float64 `json:"cpu_percent"`
+	MemoryPercent float64 `json:"memory_percent"`
+	ObjectCount   int     `json:"object_count"`
+}
+
+// InitRequest asks a standalone station to become the first member of a cluster.
+type InitRequest struct {
+	ClusterListen string `json:"cluster_listen,omitzero"` // HOST:PORT to listen on
+	Advertise     string `json:"advertise,omitzero"`      // HOST:PORT that the other stations connect to
+}
+
+// JoinToken holds the secret that a station needs to join the cluster.
+type JoinToken struct {
+	OK
+	Token string `json:"token"`
+}
+
+// RemoveRequest asks to remove a station from the cluster permanently.
+type RemoveRequest struct {
+	StationID id.Station `json:"station_id"`
+}
+
+// DrainRequest asks to move all objects away from a station.
+type DrainRequest struct {
+	StationID id.Station `json:"station_id,omitzero"` // the default is the responding station
+	Undo      bool       `json:"undo,omitzero"`       // let the station receive objects again
+}
+
+// StationConfirmation confirms a change to a station.
+type StationConfirmation struct {
+	Confirmation
+	StationID id.Station `json:"station_id"`
+}
+
+// MoveRequest asks to move an object to another home.
+type MoveRequest struct {
+	ObjectID    id.Object  `json:"object_id"`
+	FromStation id.Station `json:"from_station,omitzero"` // fail unless this is the current home
+	ToStation   id.Station `json:"to_station"`
+	CopyOnly    bool       `json:"copy_only,omitzero"` // keep the home, and only wait until the replica on ToStation is current
+}
+
+// Moved confirms a move.
+type Moved struct {
+	ObjectConfirmation
+	FromStation     id.Station `json:"from_station"`
+	ToStation       id.Station `json:"to_station"`
+	DurationMS      float64    `json:"duration_ms"`
+	DurationSeconds float64    `json:"duration_seconds"` // the same duration, for clients of the Python prototype
+}
+
+// ConflictList holds the unresolved conflicts of the cluster.
+type ConflictList struct {
+	OK
+	Conflicts []Conflict `json:"conflicts"`
+	Count     int        `json:"count"`
+}
+
+// Conflict identifies changes that could not be merged, because the object's home had changed the same keys or files.
+type Conflict struct {
+	ConflictID  string     `json:"conflict_id"`
+	ObjectID    id.Object  `json:"object_id"`
+	FromStation id.Station `json:"from_station"` // made the changes
+}
+
+// ConflictDetails is a Conflict with its changes.
+type ConflictDetails struct {
+	OK
+	Conflict
+	State        State    `json:"state"`
+	DeletedKeys  []string `json:"deleted_keys"`
+	Files        []File   `json:"files"`
+	DeletedFiles []string `json:"deleted_files"`
+}
+
+// ConflictResolved confirms that a conflict was applied or discarded.
+type ConflictResolved struct {
+	Confirmation
+	Conflict
+}

@@ -1,0 +1,179 @@
+package apitypes
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// StatePage is a page of an object's state.
+type StatePage struct {
+	OK
+	ObjectID   id.Object  `json:"object_id"`
+	State      State      `json:"state"`
+	Groups     []KeyGroup `json:"groups,omitzero"` // with a delimiter
+	NextCursor string     `json:"next_cursor,omitzero"`
+}
+
+// State is encoded as a JSON object whose members keep their order, because clients can request descending keys.
+type State []KeyValue
+
+// KeyValue is a member of a State.
+type KeyValue struct {
+	Key   string
+	Value Value
+}
+
+// MarshalJSON implements json.Marshaler.
+func (s State) MarshalJSON() ([]byte, error) {
+	size := len("{}")
+	for _, member := range s {
+		size += len(member.Key) + len(member.Value) + len("\"\"\n:\n,")
+	}
+	b := bytes.NewBuffer(make([]byte, 0, size)) // a state can have 64 MiB, so avoid growing the buffer
+	enc := newEncoder(b)
+	b.WriteByte('{')
+	for i, member := range s {
+		if i > 0 {
+			b.WriteByte(',')
+		}
+		if err := enc.Encode(member.Key); err != nil {
+			return nil, err
+		}
+		b.WriteByte(':')
+		if err := enc.Encode(member.Value); err != nil {
+			return nil, err
+		}
+	}
+	b.WriteByte('}')
+	return b.Bytes(), nil
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (s *State) UnmarshalJSON(data []byte) error {
+	dec := json.NewDecoder(bytes.NewReader(data))
+	if open, err := dec.Token(); err != nil || open != json.Delim('{') {
+		return errors.New("the state is not a JSON object")
+	}
+	*s = State{}
+	for dec.More() {
+		key, err := dec.Token()
+		if err != nil {
+			return err
+		}
+		var member KeyValue
+		member.Key, _ = key.(string) // the decoder accepts only strings as names
+		if err := dec.Decode(&member.Value); err != nil {
+			return err
+		}
+		*s = append(*s, member)
+	}
+	return nil
+}
+
+// KeyGroup counts the keys that share a prefix.
+type KeyGroup struct {
+	Prefix string `json:"prefix"` // ends with the delimiter
+	Count  int    `json:"count"`
+}
+
+// KeyConfirmation confirms that a key was set or deleted.
+type KeyConfirmation struct {
+	ObjectConfirmation
+	Key string `json:"key"`
+}
+
+// FileList is a page of an object's files.
+type FileList struct {
+	OK
+	ObjectID   id.Object   `json:"object_id"`
+	Files      []File      `json:"files"`
+	Count      int         `json:"count"`           // files on this page, without groups
+	Groups     []FileGroup `json:"groups,omitzero"` // with a delimiter
+	NextCursor string      `json:"next_cursor,omitzero"`
+}
+
+// File describes a file of an object.
+type File struct {
+	Name string `json:"name"`
+	FileInfo
+}
+
+// FileInfo describes the contents of a file.
+type FileInfo struct {
+	Size int64  `json:"size"`
+	Type string `json:"type"` // media type; empty if unknown
+	Hash string `json:"hash"`
+	Time Time   `json:"time"` // of the last change
+}
+
+// FileGroup summarizes the files whose names share a prefix.
+type FileGroup struct {
+	Prefix string `json:"prefix"` // ends with the delimiter
+	Count  int    `json:"count"`
+	Size   int64  `json:"size"` // of all its files
+	Time   Time   `json:"time"` // of its newest file
+}
+
+// FileStored confirms the upload of a file.
+type FileStored struct {
+	ObjectConfirmation
+	File
+}
+
+// FileDeleted confirms the deletion of a file.
+type FileDeleted struct {
+	ObjectConfirmation
+	Name string `json:"name"`
+}
+
+// FolderStored confirms the upload of a folder.
+type FolderStored struct {
+	ObjectConfirmation
+	Prefix  string `json:"prefix"`
+	Stored  int    `json:"stored"`           // files
+	Deleted int    `json:"deleted"`          // obsolete files of earlier uploads
+	Skipped int    `json:"skipped,omitzero"` // hidden files
+}
+
+// LogPage is a page of one object's log, or of the logs of all objects.
+type LogPage struct {
+	OK
+	ObjectID   id.Object  `json:"object_id,omitzero"` // missing for the logs of all objects
+	Logs       []LogEntry `json:"logs"`
+	Count      int        `json:"count"` // entries on this page
+	NextCursor string     `json:"next_cursor,omitzero"`
+	Scanned    int        `json:"scanned,omitzero"` // entries examined, if the scan stopped before the page was full
+}
+
+// LogEntry is an entry of a log.
+type LogEntry struct {
+	ObjectID  id.Object `json:"object_id,omitzero"` // in lists that can have entries of several objects
+	EntryID   string    `json:"entry_id,omitzero"`  // missing for tests and dry runs, whose entries are not stored
+	Timestamp Time      `json:"timestamp"`
+	Level     string    `json:"level"` // DEBUG, INFO, WARNING, ERROR or CRITICAL
+	Message   string    `json:"message"`
+
+	Fields Extra `json:"-"` // logged by the script; they cannot override the fields above
+}
+
+// MarshalJSON implements json.Marshaler.
+func (e LogEntry) MarshalJSON() ([]byte, error) {
+	type plain LogEntry
+	reserved := []string{"timestamp", "level", "message"}
+	if e.ObjectID != "" {
+		reserved = append(reserved, "object_id")
+	}
+	if e.EntryID != "" {
+		reserved = append(reserved, "entry_id")
+	}
+	return marshalMerged(plain(e), e.Fields.without(reserved))
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (e *LogEntry) UnmarshalJSON(data []byte) (err error) {
+	e.Fields, err = unmarshalSplit(data, e)
+	return err
+}

@@ -1,0 +1,88 @@
+package apitypes
+
+import (
+	"bytes"
+	"encoding/json"
+	"maps"
+	"reflect"
+	"strings"
+)
+
+// Marshal returns the JSON encoding of v as the API sends it: on one line that ends with a newline, and with <, > and & unescaped.
+func Marshal(v any) ([]byte, error) {
+	var b bytes.Buffer
+	err := newEncoder(&b).Encode(v)
+	return b.Bytes(), err
+}
+
+func newEncoder(b *bytes.Buffer) *json.Encoder {
+	enc := json.NewEncoder(b)
+	enc.SetEscapeHTML(false)
+	return enc
+}
+
+// FieldName returns the JSON name of a struct field, and whether the field is optional. The name is empty for an embedded struct.
+func FieldName(f reflect.StructField) (name string, optional bool) {
+	name, option, _ := strings.Cut(f.Tag.Get("json"), ",")
+	return name, option == "omitzero"
+}
+
+// Extra holds members that a script chooses. They are encoded next to the fields of the struct that contains them, sorted by name.
+type Extra map[string]Value
+
+// ParseExtra returns the members of a JSON object. Anything else, such as a hand-edited line of a log, becomes the string "fields".
+func ParseExtra(object []byte) Extra {
+	var extra Extra
+	if len(object) == 0 || json.Unmarshal(object, &extra) == nil {
+		return extra
+	}
+	text, _ := Marshal(string(object)) // encoding a string cannot fail
+	return Extra{"fields": text}
+}
+
+// without returns a copy of e that lacks the given names.
+func (e Extra) without(names []string) Extra {
+	rest := make(Extra, len(e))
+	maps.Copy(rest, e)
+	for _, name := range names {
+		delete(rest, name)
+	}
+	return rest
+}
+
+// marshalMerged encodes two values that are JSON objects as a single object.
+func marshalMerged(first, second any) ([]byte, error) {
+	head, err := Marshal(first)
+	if err != nil {
+		return nil, err
+	}
+	tail, err := Marshal(second)
+	if err != nil {
+		return nil, err
+	}
+	const empty = "{}\n"
+	switch {
+	case string(head) == empty:
+		return tail, nil
+	case string(tail) == empty:
+		return head, nil
+	}
+	tail[0] = ','
+	return append(bytes.TrimSuffix(head, []byte("}\n")), tail...), nil
+}
+
+// unmarshalSplit decodes a JSON object into the struct that v points to, and returns the members that are left. Unlike
+// json.Unmarshal it matches names exactly and leaves members of the wrong type, because a script may have chosen them.
+func unmarshalSplit(data []byte, v any) (Extra, error) {
+	var extra Extra
+	if err := json.Unmarshal(data, &extra); err != nil {
+		return nil, err
+	}
+	for field, value := range reflect.ValueOf(v).Elem().Fields() {
+		name, _ := FieldName(field)
+		if name != "-" && json.Unmarshal(extra[name], value.Addr().Interface()) == nil {
+			delete(extra, name)
+		}
+	}
+	return extra, nil
+}

@@ -1,0 +1,69 @@
+package apitypes
+
+import "github.com/dbbasic/station/sdk/id"
+
+// JobSummaryList is a page of the objects that have jobs, sorted by ID.
+type JobSummaryList struct {
+	OK
+	Objects        []JobSummary `json:"objects"`
+	Count          int          `json:"count"` // objects on this page
+	NextCursor     string       `json:"next_cursor,omitzero"`
+	DisabledReason string       `json:"disabled_reason,omitzero"` // why the station runs no jobs at all
+}
+
+// JobSummary counts the jobs of an object.
+type JobSummary struct {
+	ObjectID  id.Object `json:"object_id"`
+	State     string    `json:"state"` // stopped, failing or waiting
+	NextRunAt Time      `json:"next_run_at,omitzero"`
+	Waiting   int       `json:"waiting"`        // jobs and schedules, at most 1,000
+	Retrying  int       `json:"retrying"`       // waiting jobs whose last attempt failed
+	Failed    int       `json:"failed"`         // jobs that failed permanently
+	Error     string    `json:"error,omitzero"` // why the state is stopped or failing
+}
+
+// JobList holds the jobs of an object.
+type JobList struct {
+	OK
+	JobSummary
+	DisabledReason string   `json:"disabled_reason,omitzero"` // as in JobSummaryList
+	Jobs           []Job    `json:"jobs"`                     // failed, then running, then waiting jobs
+	JobsTruncated  bool     `json:"jobs_truncated,omitzero"`  // more than 1,000 jobs are waiting, or have failed
+	RecentRuns     []JobRun `json:"recent_runs"`              // newest first
+}
+
+// Job is a job or a schedule.
+type Job struct {
+	Name     string `json:"name"`
+	State    string `json:"state"`            // failed, running or waiting
+	Action   string `json:"action"`           // the function that the job calls, or a description of what it sends
+	Due      Time   `json:"due"`              // of a failed job: when it failed permanently
+	Failures int    `json:"failures"`         // failed attempts; of a schedule: consecutive failed runs
+	Error    string `json:"error,omitzero"`   // of the last attempt
+	Payload  Value  `json:"payload,omitzero"` // only if it has at most 1 KiB
+}
+
+// JobRun is a finished attempt of a job.
+type JobRun struct {
+	Name       string  `json:"name"`
+	State      string  `json:"state"`  // done or error
+	Action     string  `json:"action"` // as in Job
+	Due        Time    `json:"due"`
+	Attempt    int     `json:"attempt"` // starts at 1
+	StartedAt  Time    `json:"started_at"`
+	DurationMS float64 `json:"duration_ms"`
+	Error      string  `json:"error,omitzero"`
+	RequestID  string  `json:"request_id"` // of the run's log entries
+}
+
+// JobRequest asks to manage the jobs of an object.
+type JobRequest struct {
+	Action string `json:"action"`        // run, retry, cancel or resume
+	Name   string `json:"name,omitzero"` // of the job; without it, retry and cancel apply to all failed jobs
+}
+
+// JobResult is the result of a JobRequest.
+type JobResult struct {
+	ObjectConfirmation
+	Run *JobRun `json:"run,omitzero"` // if the job ran and finished within 5 seconds
+}

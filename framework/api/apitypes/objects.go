@@ -1,0 +1,236 @@
+package apitypes
+
+import (
+	"encoding/json"
+	"reflect"
+
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// ObjectList is a page of objects, sorted by ID.
+type ObjectList struct {
+	OK
+	Objects    []Object `json:"objects"`
+	Count      int      `json:"count"` // objects on this page
+	NextCursor string   `json:"next_cursor,omitzero"`
+	Disk       *Disk    `json:"disk,omitzero"` // with sizes=true
+}
+
+// Object is an item of an ObjectList.
+type Object struct {
+	ObjectID id.Object `json:"object_id"`
+	Script
+	*ObjectDetails        // with details=true
+	Size           *int64 `json:"size,omitzero"` // with sizes=true: estimated disk usage on the responding station
+}
+
+// Script identifies the script that an object runs.
+type Script struct {
+	Path    string `json:"path"` // relative to the scripts folder
+	File    string `json:"file"` // last element of Path
+	Version uint64 `json:"version"`
+}
+
+// ObjectDetails holds the fields of an Object that are more expensive to collect.
+type ObjectDetails struct {
+	Description string     `json:"description,omitzero"` // declared by the script; missing until the script is loaded
+	ChangedAt   Time       `json:"changed_at,omitzero"`  // when the live version was saved
+	Home        id.Station `json:"home"`
+	Queued      *int       `json:"queued,omitzero"` // waiting calls; missing if the home is unreachable
+}
+
+// Disk describes the file system of the data folder.
+type Disk struct {
+	Free  uint64 `json:"free"`
+	Total uint64 `json:"total"`
+}
+
+// ObjectConfirmation confirms a change to an object.
+type ObjectConfirmation struct {
+	Confirmation
+	ObjectID id.Object `json:"object_id"`
+}
+
+// MetadataResponse describes an object.
+type MetadataResponse struct {
+	OK
+	Metadata Metadata `json:"metadata"`
+}
+
+// Metadata combines a script's declarations with what the station knows about its object.
+type Metadata struct {
+	Declared Extra `json:"-"` // the script's table `object`; it cannot override the fields below
+
+	Methods            []string     `json:"methods"`         // accepted at "/"
+	Routes             []string     `json:"routes,omitzero"` // patterns of the other paths
+	ObjectID           id.Object    `json:"object_id"`
+	SourcePath         string       `json:"source_path"`    // relative to the scripts folder
+	SourceVersion      uint64       `json:"source_version"` // 0 if no version has ever loaded
+	Hash               string       `json:"hash"`
+	LogCount           uint64       `json:"log_count"` // at most 1,000
+	LogCountTruncated  bool         `json:"log_count_truncated,omitzero"`
+	VersionCount       uint64       `json:"version_count"`
+	StateKeys          []string     `json:"state_keys"` // the first 1,000
+	StateKeysTruncated bool         `json:"state_keys_truncated,omitzero"`
+	SourceError        *SourceError `json:"source_error,omitzero"`
+}
+
+// MarshalJSON implements json.Marshaler.
+func (m Metadata) MarshalJSON() ([]byte, error) {
+	type plain Metadata
+	var reserved []string
+	for field := range reflect.TypeFor[plain]().Fields() {
+		if name, _ := FieldName(field); name != "-" {
+			reserved = append(reserved, name)
+		}
+	}
+	return marshalMerged(m.Declared.without(reserved), plain(m))
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (m *Metadata) UnmarshalJSON(data []byte) (err error) {
+	m.Declared, err = unmarshalSplit(data, m)
+	return err
+}
+
+// SourceError explains why an object does not run the current contents of its script file.
+type SourceError struct {
+	Kind           string `json:"kind"`          // refused, conflict, pending or behind
+	Timestamp      Time   `json:"timestamp"`     // when the error began
+	Hash           string `json:"hash,omitzero"` // of the file's contents
+	File           string `json:"file,omitzero"` // the script or one of its modules, relative to the scripts folder
+	Line           int    `json:"line,omitzero"`
+	Message        string `json:"message"`
+	ServingVersion uint64 `json:"serving_version"` // handles calls in the meantime; 0 if none does
+}
+
+// ObjectStatus reports what an object is doing, and where.
+type ObjectStatus struct {
+	OK
+	ObjectID  id.Object  `json:"object_id"`
+	Running   bool       `json:"running"` // a call is running or waiting
+	Queued    int        `json:"queued"`  // waiting calls
+	Warm      bool       `json:"warm"`    // the state is in memory
+	Retries   int        `json:"retries"` // calls since the station started that ran again after a concurrent write
+	Home      id.Station `json:"home"`
+	HomeSince Time       `json:"home_since,omitzero"`
+	Replicas  []Replica  `json:"replicas"` // one for each other station
+}
+
+// Replica reports how far another station's replica of an object is behind.
+type Replica struct {
+	StationID      id.Station `json:"station_id"`
+	MissingCommits *uint64    `json:"missing_commits,omitzero"` // missing if the station has not reported its position
+}
+
+// SourceRequest is a script to save, test or use as the draft of a dry run.
+type SourceRequest struct {
+	Code    *string           `json:"code"`
+	Files   map[string]string `json:"files,omitzero"`   // contents of embedded files by name; files that are not named stay unchanged
+	Path    string            `json:"path,omitzero"`    // script file of a new object; the default is its ID with ".lua"
+	Author  string            `json:"author,omitzero"`  // at most 256 bytes
+	Message string            `json:"message,omitzero"` // at most 4,096 bytes
+}
+
+// Source is the live script of an object.
+type Source struct {
+	OK
+	ObjectID id.Object         `json:"object_id"`
+	Source   string            `json:"source"`
+	Files    map[string]string `json:"files,omitzero"` // contents of the files embedded from the script's folder, by name
+	Version  uint64            `json:"version"`
+	Hash     string            `json:"hash"`
+}
+
+// SourceSaved confirms that a version is live.
+type SourceSaved struct {
+	Confirmation
+	VersionID uint64    `json:"version_id"`
+	ObjectID  id.Object `json:"object_id"`
+}
+
+// VersionList is a page of an object's versions, newest first.
+type VersionList struct {
+	OK
+	ObjectID   id.Object `json:"object_id"`
+	Versions   []Version `json:"versions"`
+	Count      int       `json:"count"` // versions on this page
+	NextCursor string    `json:"next_cursor,omitzero"`
+}
+
+// Version describes a saved version of a script.
+type Version struct {
+	VersionID uint64 `json:"version_id"` // starts at 1
+	Timestamp Time   `json:"timestamp"`
+	Author    string `json:"author"`
+	Message   string `json:"message"`
+	Hash      string `json:"hash"`
+}
+
+// VersionResponse returns one version with its source.
+type VersionResponse struct {
+	OK
+	ObjectID id.Object     `json:"object_id"`
+	Version  VersionSource `json:"version"`
+}
+
+// VersionSource is a Version with its source.
+type VersionSource struct {
+	Version
+	Content string            `json:"content"`
+	Files   map[string]string `json:"files,omitzero"` // as in Source
+}
+
+// RollbackRequest asks to save an earlier version as the newest one.
+type RollbackRequest struct {
+	VersionID json.Number `json:"version_id"` // a string of digits is also accepted
+	Author    string      `json:"author,omitzero"`
+	Message   string      `json:"message,omitzero"`
+}
+
+// RolledBack confirms a rollback.
+type RolledBack struct {
+	Confirmation
+	VersionID    uint64    `json:"version_id"`     // the version that was restored
+	NewVersionID uint64    `json:"new_version_id"` // the version that is live now
+	ObjectID     id.Object `json:"object_id"`
+}
+
+// Imported confirms an import.
+type Imported struct {
+	SourceSaved
+	AddedModules     []string `json:"added_modules,omitzero"`     // paths of the modules that the station lacked
+	DifferentModules []string `json:"different_modules,omitzero"` // paths of the station's modules that differ from the archive's
+	*PausedJobs               // if the object has jobs or schedules
+}
+
+// PausedJobs counts the jobs and schedules of an imported object. They do not run until the operator resumes them.
+type PausedJobs struct {
+	WaitingJobs      int `json:"waiting_jobs"`
+	WaitingSchedules int `json:"waiting_schedules"`
+}
+
+// TestReport holds the results of a script's tests. The request succeeds even if tests fail.
+type TestReport struct {
+	OK
+	ObjectID  id.Object    `json:"object_id"`
+	TestCount int          `json:"test_count"`
+	Passed    int          `json:"passed"`
+	Failed    int          `json:"failed"`
+	Skipped   int          `json:"skipped"`
+	Results   []TestResult `json:"results"` // in the order in which the tests ran
+}
+
+// TestResult is the result of one test.
+type TestResult struct {
+	Name       string     `json:"name"`
+	Status     string     `json:"status"` // passed, failed or skipped
+	DurationMS float64    `json:"duration_ms"`
+	Error      string     `json:"error,omitzero"`  // why the test failed
+	Reason     string     `json:"reason,omitzero"` // why the test was skipped
+	Code       string     `json:"code,omitzero"`   // of the error
+	Line       int        `json:"line,omitzero"`
+	Traceback  string     `json:"traceback,omitzero"`
+	Log        []LogEntry `json:"log"`                  // oldest first
+	LogOmitted int        `json:"log_omitted,omitzero"` // entries dropped from the start of a long log
+}
