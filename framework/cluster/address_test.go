@@ -28,7 +28,7 @@ func TestNoNetwork(t *testing.T) {
 	}
 	everywhere := Settings{Listen: "0.0.0.0:0", Token: testToken}
 	folder := filepath.Join(t.TempDir(), "cluster")
-	_, founded := Found(t.Context(), folder, "station1", everywhere)
+	_, founded := Bootstrap(t.Context(), folder, "station1", everywhere)
 	everywhere.Join = "127.0.0.1:1"
 	ended, end := context.WithCancel(t.Context())
 	end() // nobody answers there, and it would ask again and again
@@ -43,7 +43,7 @@ func TestNoNetwork(t *testing.T) {
 	}
 
 	m := &member{t: t, folder: folder, settings: Settings{Listen: "0.0.0.0:0", Advertise: "192.168.1.20:8002"}, ballot: newBallot()}
-	i, err := Found(t.Context(), m.folder, "station1", m.settings)
+	i, err := Bootstrap(t.Context(), m.folder, "station1", m.settings)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -47,12 +47,12 @@ func TestOtherBuild(t *testing.T) {
 		t.Fatal(err)
 	}
 	for says, protocols := range map[string][]string{
-		"runs the version v3, and this one v1": {passing, "cluster/9", further, "join/9", foreign},
-		"runs an earlier version":              {passing, "cluster/1", further, "join/1"}, // it does not say which
+		"runs the version v3, and this one v1": {protoForward, "cluster/9", protoStream, "join/9", protoIncompatible},
+		"runs an earlier version":              {protoForward, "cluster/1", protoStream, "join/1"}, // it does not say which
 	} {
 		at := listenAs(t, key, "v3", "127.0.0.1:0", protocols...).Addr().String()
-		for _, protocol := range []string{talking, joining} {
-			if _, err := dial(t.Context(), own, at, protocol, nil); errs.From(err).Code != otherBuild || !strings.Contains(err.Error(), says) {
+		for _, protocol := range []string{protoRPC, protoJoin} {
+			if _, err := dial(t.Context(), own, at, protocol, nil); errs.From(err).Code != codeIncompatible || !strings.Contains(err.Error(), says) {
 				t.Errorf("%s: %v; want %q", protocol, err, says)
 			}
 		}
@@ -75,17 +75,17 @@ func TestMemberOfOtherBuild(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	updated := listenAs(t, key, "v3", at, passing, "cluster/9", further, "join/9", foreign)
+	updated := listenAs(t, key, "v3", at, protoForward, "cluster/9", protoStream, "join/9", protoIncompatible)
 	const both = "runs the version v3, and this one v1"
 	a.until("it names the versions, and so does its log", func() bool { return strings.Contains(a.Health().Problem, both) && a.logged.has(both) })
-	if a.Apart() {
+	if a.Excluded() {
 		t.Error("it takes itself for the odd one though it leads")
 	}
 	a.ballot.lead("")
-	if !a.Apart() {
+	if !a.Excluded() {
 		t.Error("without a leader that it understands it says that it takes part")
 	}
-	a.ballot.lead(a.me.Seat)
+	a.ballot.lead(a.me.VoterID)
 
 	if err := updated.Close(); err != nil {
 		t.Fatal(err)

@@ -44,13 +44,13 @@ func (b *ballot) copied(t *testing.T) *ballot {
 	return other
 }
 
-func (b *ballot) lead(seat string) {
+func (b *ballot) lead(voterID string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.leader = seat
+	b.leader = voterID
 }
 
-func (b *ballot) votes() map[string]bool {
+func (b *ballot) raft() map[string]bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return maps.Clone(b.seats)
@@ -68,7 +68,7 @@ type fake struct {
 
 func (b *ballot) plugin(folder string) *fake { return &fake{ballot: b, folder: folder} }
 
-func (f *fake) seat() string {
+func (f *fake) voterID() string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.open.ID
@@ -108,7 +108,7 @@ func (f *fake) Change(_ context.Context, c cluster.Change) (cluster.Changed, err
 	f.ballot.mu.Lock()
 	leader := f.ballot.leader
 	f.ballot.mu.Unlock()
-	if leader != f.seat() {
+	if leader != f.voterID() {
 		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "Another station leads.")
 	}
 	if f.ballot.stuck.Load() {
@@ -140,7 +140,7 @@ func (f *fake) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 func (f *fake) Status(context.Context) (cluster.Status, error) {
 	f.ballot.mu.Lock()
 	defer f.ballot.mu.Unlock()
-	me := f.seat()
+	me := f.voterID()
 	_, seated := f.ballot.seats[me]
 	s := cluster.Status{Stored: f.stored(), Leader: f.ballot.leader, Leads: f.ballot.leader == me, Follows: seated && f.ballot.leader != "" && !f.ballot.deaf[me], Seats: maps.Clone(f.ballot.seats)}
 	if !seated {
@@ -152,16 +152,16 @@ func (f *fake) Status(context.Context) (cluster.Status, error) {
 func (f *fake) Seat(_ context.Context, s cluster.Seat) error {
 	f.ballot.mu.Lock()
 	defer f.ballot.mu.Unlock()
-	if f.ballot.leader != f.seat() {
+	if f.ballot.leader != f.voterID() {
 		return errs.New(errs.Unavailable, cluster.NotLeader, "Another station leads.")
 	}
 	if s.Remove {
 		delete(f.ballot.seats, s.ID)
 		if s.ID == f.ballot.leader {
 			f.ballot.leader = ""
-			for seat, votes := range f.ballot.seats {
-				if votes {
-					f.ballot.leader = seat
+			for voterID, raft := range f.ballot.seats {
+				if raft {
+					f.ballot.leader = voterID
 				}
 			}
 		}

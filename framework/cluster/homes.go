@@ -11,8 +11,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// beginTime is how long a moved object may take until its new home runs it.
-const beginTime = 10 * time.Second
+// moveTimeout is how long a moved object may take until its new home runs it.
+const moveTimeout = 10 * time.Second
 
 // Move has another station run an object. It returns when that does. Errors: errs.NotFound for an object or station
 // that is not there; errs.Conflict for a station that is drained; errs.Unavailable without a leader, or if the station
@@ -21,7 +21,7 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	if err := n.Registry.Sync(ctx); err != nil { // it may have moved a moment ago
 		return err
 	}
-	if _, known := n.Registry.Line(object); !known {
+	if _, known := n.Registry.Ownership(object); !known {
 		return errs.New(errs.NotFound, "", "There is no object %q.", object)
 	}
 	s, known := n.Registry.Station(to)
@@ -38,16 +38,16 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	if err := n.Registry.Move(ctx, map[id.Object]id.Station{object: to}); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, beginTime)
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
 	for {
-		if l, _ := n.Registry.Line(object); l.Home != to || l.Open() { // somebody may have moved it on
+		if l, _ := n.Registry.Ownership(object); l.Home != to || l.IsOpen() { // somebody may have moved it on
 			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return errs.New(errs.Unknown, "moves", "The object %q moves to the station %q, which does not run it yet.", object, to)
-		case <-time.After(pause):
+		case <-time.After(minHeartbeatGap):
 		}
 	}
 }
@@ -56,50 +56,50 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 // It returns at once; Members shows how many are left. Errors: errs.NotFound; errs.Conflict if there
 // is no other station to take them; errs.Unavailable without a leader.
 func (n *Node) Drain(ctx context.Context, station id.Station, undo bool) error {
-	others := func(s standing) bool { return s.takes && s.id != station }
-	if _, known := n.Registry.Station(station); known && !undo && !slices.ContainsFunc(n.standings(n.Registry.Homes()), others) {
+	others := func(s stationLoad) bool { return s.accepts && s.id != station }
+	if _, known := n.Registry.Station(station); known && !undo && !slices.ContainsFunc(n.stationLoads(n.Registry.HomeCounts()), others) {
 		return errs.New(errs.Conflict, "no_other_station", "There is no other station that takes the objects of %q now.", station)
 	}
 	return n.Registry.SetDrained(ctx, station, !undo)
 }
 
-// standings says how all stations stand that have so many objects, as this one knows.
-func (n *Node) standings(homes map[id.Station]int) []standing {
-	others := *n.others.Load()
-	var all []standing
+// stationLoads says how all stations stand that have so many objects, as this one knows.
+func (n *Node) stationLoads(homes map[id.Station]int) []stationLoad {
+	others := *n.peers.Load()
+	var all []stationLoad
 	for _, s := range n.Registry.Stations() {
-		at := standing{id: s.ID, homes: homes[s.ID], takes: !s.Drained && n.takesObjects(s.ID)}
+		at := stationLoad{id: s.ID, homes: homes[s.ID], accepts: !s.Drained && n.acceptsObjects(s.ID)}
 		if s.ID == n.me.Station {
 			own := n.report(n.ctx)
 			at.load = own.load()
 		} else if o := others[s.ID]; o != nil {
-			at.load = o.look().said.Report.load()
+			at.load = o.state().lastHeartbeat.Report.load()
 		}
 		all = append(all, at)
 	}
 	return all
 }
 
-// takesObjects reports whether a station may get objects, unless it is drained.
-func (n *Node) takesObjects(name id.Station) bool {
+// acceptsObjects reports whether a station may get objects, unless it is drained.
+func (n *Node) acceptsObjects(name id.Station) bool {
 	if name == n.me.Station {
-		return !n.clockIsOff()
+		return !n.clockSkewed()
 	}
-	o := (*n.others.Load())[name]
-	if o == nil || o.passing.Load() == nil { // it may have died since its last hello
+	o := (*n.peers.Load())[name]
+	if o == nil || o.forwardLink.Load() == nil { // it may have died since its last hello
 		return false
 	}
-	now := o.look()
-	return now.active() && now.said.Answers && !now.said.ClockIsOff && !now.said.Report.Copying
+	now := o.state()
+	return now.active() && now.lastHeartbeat.Serving && !now.lastHeartbeat.ClockSkewed && !now.lastHeartbeat.Report.Syncing
 }
 
-// reached gives the stations that answer this one, or one that does.
-func (n *Node) reached() map[id.Station]bool {
+// reachable gives the stations that answer this one, or one that does.
+func (n *Node) reachable() map[id.Station]bool {
 	reached := map[id.Station]bool{n.me.Station: true}
-	for name, o := range *n.others.Load() {
-		if now := o.look(); now.active() {
+	for name, o := range *n.peers.Load() {
+		if now := o.state(); now.active() {
 			reached[name] = true
-			for _, further := range now.said.Reaches {
+			for _, further := range now.lastHeartbeat.Reaches {
 				reached[further] = true
 			}
 		}
@@ -107,19 +107,19 @@ func (n *Node) reached() map[id.Station]bool {
 	return reached
 }
 
-// keeper does what a station has to do about homes: the leader gives those of dead stations to
+// balancer does what a station has to do about homes: the leader gives those of dead stations to
 // others, and each station gives some of its own away where that is due.
-type keeper struct {
+type balancer struct {
 	*Node
-	looked time.Time              // see listen
-	homes  map[id.Station]int     // how many objects each station has now
-	loads  map[id.Station]float64 // of the stations, see calm
+	checkedAt time.Time              // see listen
+	homes     map[id.Station]int     // how many objects each station has now
+	loads     map[id.Station]float64 // of the stations, see calm
 
-	why    reason
-	since  time.Time            // when why began to hold
-	before map[id.Object]uint64 // how often objects had been called by then
-	given  []id.Object          // last, see settled
-	gave   time.Time
+	why         reason
+	since       time.Time            // when why began to hold
+	before      map[id.Object]uint64 // how often objects had been called by then
+	shedObjects []id.Object          // last, see settled
+	shedAt      time.Time
 }
 
 // reason is why a station gives objects away.
@@ -131,107 +131,107 @@ const (
 	isBusy    reason = "it is busier than others"
 )
 
-// keepHomes works as a keeper until the node is closed.
-func (n *Node) keepHomes() {
-	k := &keeper{Node: n, looked: time.Now(), loads: map[id.Station]float64{}}
-	for tick := time.NewTicker(helloEvery); ; {
+// runBalancer works as a keeper until the node is closed.
+func (n *Node) runBalancer() {
+	k := &balancer{Node: n, checkedAt: time.Now(), loads: map[id.Station]float64{}}
+	for tick := time.NewTicker(heartbeatInterval); ; {
 		select {
 		case <-n.ctx.Done():
 			return
 		case <-tick.C:
 		}
-		k.listen(time.Now())
-		k.homes = k.Registry.Homes()
-		ctx, cancel := context.WithTimeout(n.ctx, leaderTime)
+		k.trackSilence(time.Now())
+		k.homes = k.Registry.HomeCounts()
+		ctx, cancel := context.WithTimeout(n.ctx, leaderTimeout)
 		if err := k.takeOver(ctx); err != nil && n.ctx.Err() == nil {
 			n.log.Warn("the objects of a station that does not answer could not get another home; trying again", "error", err)
 		}
-		if err := k.give(ctx); err != nil && n.ctx.Err() == nil {
+		if err := k.shed(ctx); err != nil && n.ctx.Err() == nil {
 			n.log.Warn("this station could not give objects to others; trying again", "reason", k.why, "error", err)
 		}
 		cancel()
 	}
 }
 
-// listen counts for how long the others have not answered. A station that was stopped itself, or slept, has heard nobody
+// trackSilence counts for how long the others have not answered. A station that was stopped itself, or slept, has heard nobody
 // meanwhile, and must not take all others for dead: so it counts no more than silence at once.
-func (k *keeper) listen(now time.Time) {
-	for _, o := range *k.others.Load() {
+func (k *balancer) trackSilence(now time.Time) {
+	for _, o := range *k.peers.Load() {
 		o.mu.Lock()
-		o.silent += min(now.Sub(k.looked), silence)
+		o.silent += min(now.Sub(k.checkedAt), peerTimeout)
 		o.mu.Unlock()
 	}
-	k.looked = now
+	k.checkedAt = now
 }
 
 // dead gives the stations whose objects others must take over: they were removed or are silent, and nobody who answers
 // reaches them.
-func (k *keeper) dead() []id.Station {
-	reached := k.reached()
+func (k *balancer) dead() []id.Station {
+	reached := k.reachable()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.homes)), func(name id.Station) bool {
 		if reached[name] {
 			return true
 		}
-		o := k.other(name)
-		return o != nil && o.look().silent < deadAfter
+		o := k.peer(name)
+		return o != nil && o.state().silent < deadAfter
 	})
 }
 
 // takeOver gives the objects of dead stations other homes, if this station leads.
-func (k *keeper) takeOver(ctx context.Context) error {
+func (k *balancer) takeOver(ctx context.Context) error {
 	dead := k.dead()
 	if len(dead) == 0 || !k.status(ctx).Leads {
 		return nil
 	}
 	k.log.Warn("stations do not answer: others take over their objects", "stations", dead)
-	_, err := k.takeFrom(ctx, dead...)
+	_, err := k.reassign(ctx, dead...)
 	return err
 }
 
-// takeFrom gives the objects of some stations to the others, and says which these were.
-func (n *Node) takeFrom(ctx context.Context, stations ...id.Station) ([]id.Object, error) {
+// reassign gives the objects of some stations to the others, and says which these were.
+func (n *Node) reassign(ctx context.Context, stations ...id.Station) ([]id.Object, error) {
 	var objects []id.Object
-	for object, l := range n.Registry.Lines() {
+	for object, l := range n.Registry.Ownerships() {
 		if slices.Contains(stations, l.Home) {
 			objects = append(objects, object)
 		}
 	}
-	all := slices.DeleteFunc(n.standings(n.Registry.Homes()), func(s standing) bool { return !s.takes || slices.Contains(stations, s.id) })
+	all := slices.DeleteFunc(n.stationLoads(n.Registry.HomeCounts()), func(s stationLoad) bool { return !s.accepts || slices.Contains(stations, s.id) })
 	if len(all) == 0 {
-		all = []standing{{id: n.me.Station, takes: true}} // better than nobody
+		all = []stationLoad{{id: n.me.Station, accepts: true}} // better than nobody
 	}
 	return objects, n.move(ctx, objects, all)
 }
 
-// empty takes all objects from a station that answers. It waits until they run elsewhere, but not
+// evacuate takes all objects from a station that answers. It waits until they run elsewhere, but not
 // for long: the station may be one that does not do what it is asked.
-func (n *Node) empty(ctx context.Context, station id.Station) error {
+func (n *Node) evacuate(ctx context.Context, station id.Station) error {
 	if err := n.Registry.SetDrained(ctx, station, true); err != nil {
 		return err
 	}
-	objects, err := n.takeFrom(ctx, station)
+	objects, err := n.reassign(ctx, station)
 	if err != nil {
 		return err
 	}
-	for end := time.Now().Add(beginTime); !n.run(objects) && time.Now().Before(end) && ctx.Err() == nil; {
-		time.Sleep(pause)
+	for end := time.Now().Add(moveTimeout); !n.allOpen(objects) && time.Now().Before(end) && ctx.Err() == nil; {
+		time.Sleep(minHeartbeatGap)
 	}
 	return nil
 }
 
-// run reports whether the homes of all these objects run them.
-func (n *Node) run(objects []id.Object) bool {
+// allOpen reports whether the homes of all these objects run them.
+func (n *Node) allOpen(objects []id.Object) bool {
 	return !slices.ContainsFunc(objects, func(object id.Object) bool {
-		l, known := n.Registry.Line(object)
-		return known && !l.Open()
+		l, known := n.Registry.Ownership(object)
+		return known && !l.IsOpen()
 	})
 }
 
 // move spreads objects, many in one change.
-func (n *Node) move(ctx context.Context, objects []id.Object, all []standing) error {
+func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad) error {
 	slices.Sort(objects)
 	to := spread(objects, all)
-	for some := range slices.Chunk(objects, manyObjects) {
+	for some := range slices.Chunk(objects, maxMoveBatch) {
 		change := make(map[id.Object]id.Station, len(some))
 		for _, object := range some {
 			if to[object] != "" {
@@ -245,16 +245,16 @@ func (n *Node) move(ctx context.Context, objects []id.Object, all []standing) er
 	return nil
 }
 
-// give gives some of this station's objects to others, where one of the reasons has held for long enough.
-func (k *keeper) give(ctx context.Context) error {
-	s := k.station.Load()
+// shed gives some of this station's objects to others, where one of the reasons has held for long enough.
+func (k *balancer) shed(ctx context.Context) error {
+	s := k.service.Load()
 	if s == nil {
 		return nil
 	}
-	all := k.standings(k.homes)
+	all := k.stationLoads(k.homes)
 	for i := range all {
 		now := &all[i]
-		now.load = calm(k.loads[now.id], now.load)
+		now.load = smooth(k.loads[now.id], now.load)
 		k.loads[now.id] = now.load
 	}
 	why, to := k.reason(all)
@@ -262,7 +262,7 @@ func (k *keeper) give(ctx context.Context) error {
 		k.why, k.since, k.before = why, time.Now(), s.Calls()
 		return nil
 	}
-	if why == "" || why != isDrained && time.Since(k.since) < cmp.Or(k.opts.holds, holds) || !k.settled() {
+	if why == "" || why != isDrained && time.Since(k.since) < cmp.Or(k.opts.rebalanceDelay, rebalanceDelay) || !k.settled() {
 		return nil
 	}
 	own := k.report(ctx)
@@ -274,25 +274,25 @@ func (k *keeper) give(ctx context.Context) error {
 		return nil
 	}
 	k.log.Info("this station gives objects to others", "reason", why, "objects", len(objects))
-	k.given, k.gave = objects, time.Now()
+	k.shedObjects, k.shedAt = objects, time.Now()
 	return k.move(ctx, objects, to)
 }
 
 // reason gives why this station should give objects away, if it should, and to whom.
-func (k *keeper) reason(all []standing) (why reason, to []standing) {
-	me := slices.IndexFunc(all, func(s standing) bool { return s.id == k.me.Station })
+func (k *balancer) reason(all []stationLoad) (why reason, to []stationLoad) {
+	me := slices.IndexFunc(all, func(s stationLoad) bool { return s.id == k.me.Station })
 	if me < 0 || all[me].homes == 0 {
 		return "", nil
 	}
 	others := slices.Delete(slices.Clone(all), me, me+1)
-	if !slices.ContainsFunc(others, func(s standing) bool { return s.takes }) {
+	if !slices.ContainsFunc(others, func(s stationLoad) bool { return s.accepts }) {
 		return "", nil
 	}
 	if s, _ := k.Registry.Station(k.me.Station); s.Drained {
 		return isDrained, others
 	}
 	if idle, much := overloaded(k.me.Station, all); much {
-		return isBusy, []standing{idle}
+		return isBusy, []stationLoad{idle}
 	}
 	if excess(k.me.Station, all, k.why == hasMore) > 0 {
 		for i := range others {
@@ -304,9 +304,9 @@ func (k *keeper) reason(all []standing) (why reason, to []standing) {
 }
 
 // uses says how often each object of this station was called since the reason holds.
-func (k *keeper) uses(calls map[id.Object]uint64) []use {
+func (k *balancer) uses(calls map[id.Object]uint64) []use {
 	var uses []use
-	for object, l := range k.Registry.Lines() {
+	for object, l := range k.Registry.Ownerships() {
 		if l.Home == k.me.Station {
 			uses = append(uses, use{object, calls[object] - k.before[object]})
 		}
@@ -316,4 +316,6 @@ func (k *keeper) uses(calls map[id.Object]uint64) []use {
 
 // settled reports whether the objects that were given last run at their new homes. So a station
 // gives no more at once than others can begin.
-func (k *keeper) settled() bool { return k.run(k.given) || time.Since(k.gave) > beginTime }
+func (k *balancer) settled() bool {
+	return k.allOpen(k.shedObjects) || time.Since(k.shedAt) > moveTimeout
+}

@@ -20,7 +20,7 @@ func (m *member) own(n int) {
 	for i := range n {
 		hash := storage.Hash([]byte{byte(i)})
 		all = append(all, registry.Source{
-			Object: id.Object(fmt.Sprintf("o%02d", i)), Path: "x", Life: 1, Version: registry.Version{Number: 1, Hash: hash},
+			Object: id.Object(fmt.Sprintf("o%02d", i)), Path: "x", Incarnation: 1, Version: registry.Version{Number: 1, Hash: hash},
 		})
 	}
 	if err := m.Registry.Adopt(m.t.Context(), all...); err != nil {
@@ -37,12 +37,12 @@ func (m *member) shares(want ...int) func() bool {
 				all[id.Station(fmt.Sprintf("station%d", i+1))] = n
 			}
 		}
-		for _, l := range m.Registry.Lines() {
-			if !l.Open() {
+		for _, l := range m.Registry.Ownerships() {
+			if !l.IsOpen() {
 				return false
 			}
 		}
-		return maps.Equal(m.Registry.Homes(), all)
+		return maps.Equal(m.Registry.HomeCounts(), all)
 	}
 }
 
@@ -56,7 +56,7 @@ func TestTakeOver(t *testing.T) {
 	died := time.Now()
 	c.stop()
 	a.until("the others have its objects", a.shares(6, 6, 0))
-	if took := time.Since(died); took < deadAfter-silence {
+	if took := time.Since(died); took < deadAfter-peerTimeout {
 		t.Errorf("its objects are taken over after %v", took)
 	}
 	c.start()
@@ -78,13 +78,13 @@ func TestIsHome(t *testing.T) {
 	if err := b.Registry.Move(t.Context(), map[id.Object]id.Station{"o00": "station2"}); err != nil {
 		t.Fatal(err)
 	}
-	a.sure.Store(nil) // as long after
+	a.leaseStart.Store(nil) // as long after
 	if a.IsHome("o00") {
 		t.Error("a station runs an object that was given to another one")
 	}
 	b.until("that one runs it", func() bool { return b.IsHome("o00") })
 	a.ballot.lead("")
-	b.sure.Store(nil)
+	b.leaseStart.Store(nil)
 	if b.IsHome("o00") {
 		t.Error("a station is sure without a leader")
 	}
@@ -96,16 +96,16 @@ func TestReachedByOthers(t *testing.T) {
 	a := found(t)
 	b := a.join()
 	a.until("they know each other", a.reaches("station2"))
-	o := a.other("station2")
+	o := a.peer("station2")
 	a.until("what it says counts", func() bool {
 		o.mu.Lock()
-		o.said.Reaches = []id.Station{"station3"} // until its next hello
+		o.lastHeartbeat.Reaches = []id.Station{"station3"} // until its next hello
 		o.mu.Unlock()
-		r := a.reached()
+		r := a.reachable()
 		return r["station3"] && r["station2"] && r["station1"]
 	})
 	b.until("it says whom it reaches", func() bool {
-		h := b.hello(t.Context(), b.other("station1"))
+		h := b.heartbeat(t.Context(), b.peer("station1"))
 		return len(h.Reaches) == 1 && h.Reaches[0] == "station1"
 	})
 }
@@ -171,7 +171,7 @@ func TestDrain(t *testing.T) {
 	}
 	time.Sleep(2 * time.Second) // nothing says that a station has not given anything back
 	if !b.shares(0, 9)() {
-		t.Errorf("a drained station has got objects: %v", b.Registry.Homes())
+		t.Errorf("a drained station has got objects: %v", b.Registry.HomeCounts())
 	}
 	if err := b.Drain(t.Context(), "station1", true); err != nil {
 		t.Fatal(err)
@@ -206,7 +206,7 @@ func TestRemove(t *testing.T) {
 	if err := a.Remove(t.Context(), "station2"); err != nil {
 		t.Fatal(err)
 	}
-	if n := a.Registry.Homes()["station2"]; n != 0 || len(b.Registry.Stations()) == 0 {
+	if n := a.Registry.HomeCounts()["station2"]; n != 0 || len(b.Registry.Stations()) == 0 {
 		t.Errorf("a station that was removed has %d objects", n)
 	}
 	c.stop()
@@ -248,13 +248,13 @@ func TestReplace(t *testing.T) {
 	case <-time.After(3 * time.Second):
 	}
 	b.stop()
-	if i := <-joined; i.Station != "station2" || i.Seat == b.me.Seat {
+	if i := <-joined; i.Station != "station2" || i.VoterID == b.me.VoterID {
 		t.Errorf("the new station is %+v", i)
 	}
 	if a.Home("o00") != "station1" {
 		t.Errorf("an empty station is the home of an object")
 	}
-	if _, known, removed := a.Registry.KeyOf(b.key); known || !removed {
+	if _, known, removed := a.Registry.StationByKey(b.key); known || !removed {
 		t.Error("the lost station may come back")
 	}
 	r := &member{t: t, folder: folder, settings: local(""), ballot: a.ballot}
@@ -267,7 +267,7 @@ func TestFormat(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	a.until("it is that of the first station", func() bool { return a.Registry.Format() == registry.Format })
-	_, err := a.admit(t.Context(), application{Wish: "station2", Format: registry.Format - 1}, []byte("key"))
+	_, err := a.admit(t.Context(), joinRequest{RequestedID: "station2", Format: registry.Format - 1}, []byte("key"))
 	if !errs.Is(err, errs.Conflict) {
 		t.Errorf("a station that does not know the format gets %v", err)
 	}

@@ -18,31 +18,31 @@ import (
 )
 
 const (
-	// minToken is the least length of a join token.
-	minToken = 16
-	// maxApplication is the most bytes of an application, which anybody may send.
-	maxApplication = 4 << 10
-	// joinTime is how long a join may take, with the registry that is sent.
-	joinTime = time.Minute
-	// askAgain is the time between two trials to join.
-	askAgain = time.Second
+	// minTokenLength is the least length of a join token.
+	minTokenLength = 16
+	// maxJoinRequestBytes is the most bytes of an application, which anybody may send.
+	maxJoinRequestBytes = 4 << 10
+	// joinTimeout is how long a join may take, with the registry that is sent.
+	joinTimeout = time.Minute
+	// joinRetryInterval is the time between two trials to join.
+	joinRetryInterval = time.Second
 )
 
-// application asks a member to let a station in.
-type application struct {
-	Wish    id.Station `json:"wish"`
-	Replace id.Station `json:"replace,omitempty"`
-	Format  int        `json:"format"` // of the registry, that the station knows
-	Address string     `json:"address"`
-	Proof   []byte     `json:"proof"`
+// joinRequest asks a member to let a station in.
+type joinRequest struct {
+	RequestedID id.Station `json:"wish"`
+	Replace     id.Station `json:"replace,omitempty"`
+	Format      int        `json:"format"` // of the registry, that the station knows
+	Address     string     `json:"address"`
+	Proof       []byte     `json:"proof"`
 }
 
-// admission is the answer.
-type admission struct {
+// joinResponse is the answer.
+type joinResponse struct {
 	Refused    *errs.Error  `json:"refused,omitempty"`
 	Proof      []byte       `json:"proof,omitempty"`
 	Station    id.Station   `json:"station"`
-	Seat       string       `json:"seat"`
+	VoterID    string       `json:"seat"`
 	Generation uint64       `json:"generation"`
 	Stations   int          `json:"stations"` // of the cluster, with the new one
 	Registry   cluster.News `json:"registry"`
@@ -62,11 +62,11 @@ func proof(conn *tls.Conn, token, side string) ([]byte, error) {
 
 // Join asks a member to let this station in, until one does or refuses, and makes the folder. The
 // station gets another id than it wishes if another station has that, unless it replaces that one. Version is that of the binary.
-func Join(ctx context.Context, folder string, wish id.Station, version string, s Settings, log *slog.Logger) (*Identity, error) {
+func Join(ctx context.Context, folder string, requested id.Station, version string, s Settings, log *slog.Logger) (*Identity, error) {
 	if s.Token == "" {
 		return nil, errs.New(errs.Invalid, "token_required", "A station needs a token to join a cluster; \"station cluster token\" prints it on any member.")
 	}
-	if err := s.check(wish); err != nil {
+	if err := s.check(requested); err != nil {
 		return nil, err
 	}
 	draft, key, err := openDraft(folder)
@@ -83,26 +83,26 @@ func Join(ctx context.Context, folder string, wish id.Station, version string, s
 	if err != nil {
 		return nil, err
 	}
-	a := application{Wish: wish, Replace: s.Replace, Format: registry.Format, Address: at}
+	a := joinRequest{RequestedID: requested, Replace: s.Replace, Format: registry.Format, Address: at}
 	started, said := time.Now(), ""
 	for {
-		got, err := apply(ctx, own, s, a)
+		got, err := requestJoin(ctx, own, s, a)
 		if err == nil {
-			i.Station, i.Seat, i.Generation = got.Station, got.Seat, got.Generation
+			i.Station, i.VoterID, i.Generation = got.Station, got.VoterID, got.Generation
 			if got.Stations == 2 {
 				log.Info("of two stations one votes: if that is lost, sources cannot be changed until you run \"station cluster recover\" on the other; a third station ends this")
 			}
-			return i, i.settle(draft, folder, got.Registry)
+			return i, i.commitDraft(draft, folder, got.Registry)
 		}
-		if errs.From(err).Code == registry.Removed { // while it was joining
-			return nil, errs.New(errs.Forbidden, registry.Removed, "This station was removed from the cluster before it had joined. Remove the folder %s, and start it again.", draft)
+		if errs.From(err).Code == registry.CodeRemoved { // while it was joining
+			return nil, errs.New(errs.Forbidden, registry.CodeRemoved, "This station was removed from the cluster before it had joined. Remove the folder %s, and start it again.", draft)
 		}
 		switch errs.KindOf(err) {
 		case errs.Invalid, errs.Forbidden, errs.NotFound, errs.Conflict: // after others it may be a member already, and is known by its key
 			return nil, err
 		}
 		level := slog.LevelInfo // stations that start together wait for the first one
-		if time.Since(started) > joinTime {
+		if time.Since(started) > joinTimeout {
 			level = slog.LevelWarn
 		}
 		if now := level.String() + err.Error(); said != now {
@@ -112,27 +112,27 @@ func Join(ctx context.Context, folder string, wish id.Station, version string, s
 		select {
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
-		case <-time.After(askAgain):
+		case <-time.After(joinRetryInterval):
 		}
 	}
 }
 
-// apply asks once. An *errs.Error is what the member says.
-func apply(ctx context.Context, own tls.Certificate, s Settings, a application) (*admission, error) {
-	conn, err := dial(ctx, own, s.Join, joining, nil)
+// requestJoin asks once. An *errs.Error is what the member says.
+func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinRequest) (*joinResponse, error) {
+	conn, err := dial(ctx, own, s.Join, protoJoin, nil)
 	if err != nil {
 		return nil, err
 	}
 	defer conn.Close() //nolint:errcheck // all is read, or has failed
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	_ = conn.SetDeadline(time.Now().Add(joinTime)) // fails where writing does
+	_ = conn.SetDeadline(time.Now().Add(joinTimeout)) // fails where writing does
 	if a.Proof, err = proof(conn, s.Token, "joins"); err != nil {
 		return nil, err
 	}
 	if err := json.NewEncoder(conn).Encode(a); err != nil {
 		return nil, err
 	}
-	got := new(admission)
+	got := new(joinResponse)
 	if err := json.NewDecoder(conn).Decode(got); err != nil {
 		return nil, err
 	}
@@ -145,130 +145,130 @@ func apply(ctx context.Context, own tls.Certificate, s Settings, a application) 
 	return got, nil
 }
 
-// answerJoin answers one application on a connection that anybody may have opened. It calls known once the other side has
+// serveJoin answers one application on a connection that anybody may have opened. It calls known once the other side has
 // shown that it knows the token.
-func (n *Node) answerJoin(conn *tls.Conn, known func()) {
-	_ = conn.SetDeadline(time.Now().Add(handshakeTime)) // fails where reading does
-	var a application
-	if err := json.NewDecoder(io.LimitReader(conn, maxApplication)).Decode(&a); err != nil {
+func (n *Node) serveJoin(conn *tls.Conn, known func()) {
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails where reading does
+	var a joinRequest
+	if err := json.NewDecoder(io.LimitReader(conn, maxJoinRequestBytes)).Decode(&a); err != nil {
 		return
 	}
-	_ = conn.SetDeadline(time.Now().Add(joinTime))
-	ctx, cancel := context.WithTimeout(n.ctx, joinTime)
+	_ = conn.SetDeadline(time.Now().Add(joinTimeout))
+	ctx, cancel := context.WithTimeout(n.ctx, joinTimeout)
 	defer cancel()
-	got, err := n.examine(ctx, conn, a, known)
+	got, err := n.authenticateJoin(ctx, conn, a, known)
 	if err != nil {
 		level := slog.LevelWarn
 		if errs.Is(err, errs.Unavailable) { // it asks again
 			level = slog.LevelInfo
 		}
 		n.log.Log(ctx, level, "a station was not let into the cluster", "from", conn.RemoteAddr(), "error", err)
-		got = admission{Refused: plain(err)}
+		got = joinResponse{Refused: wireError(err)}
 		got.Refused.Op = ""
 	}
 	_ = json.NewEncoder(conn).Encode(got) // the station asks again where it fails
 }
 
-// examine lets a station in that knows the token.
-func (n *Node) examine(ctx context.Context, conn *tls.Conn, a application, known func()) (admission, error) {
+// authenticateJoin lets a station in that knows the token.
+func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinRequest, known func()) (joinResponse, error) {
 	token := n.Registry.Token()
 	if token == "" { // the first station is not there itself yet
-		return admission{}, noLeader(nil)
+		return joinResponse{}, noLeader(nil)
 	}
 	theirs, err := proof(conn, token, "joins")
 	if err != nil {
-		return admission{}, err
+		return joinResponse{}, err
 	}
 	if !hmac.Equal(theirs, a.Proof) {
-		return admission{}, errs.New(errs.Forbidden, "bad_token", "The join token is not that of this cluster; \"station cluster token\" prints it on any member.")
+		return joinResponse{}, errs.New(errs.Forbidden, "bad_token", "The join token is not that of this cluster; \"station cluster token\" prints it on any member.")
 	}
 	known()
-	if _, err := id.ParseStation(string(a.Wish)); err != nil {
-		return admission{}, err
+	if _, err := id.ParseStation(string(a.RequestedID)); err != nil {
+		return joinResponse{}, err
 	}
 	got, err := n.admit(ctx, a, keyOf(conn.ConnectionState()))
 	if err != nil {
-		return admission{}, err
+		return joinResponse{}, err
 	}
 	got.Proof, err = proof(conn, token, "admits")
 	return got, err
 }
 
 // admit brings a station into the registry. The leader gives it its seat.
-func (n *Node) admit(ctx context.Context, a application, key []byte) (admission, error) {
+func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinResponse, error) {
 	if needs := n.Registry.Format(); a.Format < needs {
-		return admission{}, errs.New(errs.Conflict, "old_version", "This station is too old for the cluster; install the version that the others run.")
+		return joinResponse{}, errs.New(errs.Conflict, "old_version", "This station is too old for the cluster; install the version that the others run.")
 	}
 	if a.Replace != "" {
-		if err := n.lost(ctx, a.Replace); err != nil {
-			return admission{}, err
+		if err := n.checkLost(ctx, a.Replace); err != nil {
+			return joinResponse{}, err
 		}
 	}
-	s, err := n.Registry.AddStation(ctx, registry.Station{ID: a.Wish, Key: key, Address: a.Address, Format: a.Format}, a.Replace)
+	s, err := n.Registry.AddStation(ctx, registry.Station{ID: a.RequestedID, Key: key, Address: a.Address, Format: a.Format}, a.Replace)
 	if err != nil {
-		return admission{}, err
+		return joinResponse{}, err
 	}
 	n.log.Info("a station has joined the cluster", "station", s.ID, "at", s.Address)
-	return admission{Station: s.ID, Seat: s.Seat, Generation: n.me.Generation, Stations: len(n.Registry.Stations()), Registry: n.Registry.Snapshot()}, nil
+	return joinResponse{Station: s.ID, VoterID: s.VoterID, Generation: n.me.Generation, Stations: len(n.Registry.Stations()), Registry: n.Registry.Snapshot()}, nil
 }
 
-// lost gives an error unless a station is silent, so that another one may replace it.
-func (n *Node) lost(ctx context.Context, station id.Station) error {
-	if n.reached()[station] {
+// checkLost gives an error unless a station is silent, so that another one may replace it.
+func (n *Node) checkLost(ctx context.Context, station id.Station) error {
+	if n.reachable()[station] {
 		return errs.New(errs.Unavailable, "station_answers", "The station %q answers, so that no other one can replace it. Stop it first.", station)
 	}
-	if o := n.other(station); o != nil && time.Since(o.began) < silence {
+	if o := n.peer(station); o != nil && time.Since(o.startedAt) < peerTimeout {
 		return errs.New(errs.Unavailable, "", "It is not known yet whether the station %q answers; try again.", station)
 	}
 	if err := n.Registry.Sync(ctx); err != nil { // it may have got objects
 		return err
 	}
-	if n.Registry.Homes()[station] > 0 { // an empty station would go on with nothing if it did not reach the others
+	if n.Registry.HomeCounts()[station] > 0 { // an empty station would go on with nothing if it did not reach the others
 		return errs.New(errs.Unavailable, "", "Other stations are about to take over the objects of %q; try again.", station)
 	}
 	return nil
 }
 
-// joinAgain lets a station in that is known, and has missed that the cluster was recovered.
-func (n *Node) joinAgain(ctx context.Context, from id.Station, a application) (admission, error) {
+// handleRejoin lets a station in that is known, and has missed that the cluster was recovered.
+func (n *Node) handleRejoin(ctx context.Context, from id.Station, a joinRequest) (joinResponse, error) {
 	s, _ := n.Registry.Station(from)
-	a.Wish, a.Replace = from, ""
+	a.RequestedID, a.Replace = from, ""
 	return n.admit(ctx, a, s.Key)
 }
 
 // rejoin gets a new seat in a newer generation of the cluster, of which another station tells.
-func (n *Node) rejoin(from *other) {
+func (n *Node) rejoin(from *peer) {
 	if !n.rejoining.CompareAndSwap(false, true) {
 		return
 	}
 	n.tasks.Go(func() {
-		ctx, cancel := context.WithTimeout(n.ctx, joinTime)
+		ctx, cancel := context.WithTimeout(n.ctx, joinTimeout)
 		defer cancel()
-		if err := n.takeSeat(ctx, from); err != nil {
+		if err := n.renewVoterID(ctx, from); err != nil {
 			n.log.Warn("this station needs a new seat in the cluster, and does not get it yet; trying again", "error", err)
 			n.rejoining.Store(false)
 		}
 	})
 }
 
-func (n *Node) takeSeat(ctx context.Context, from *other) error {
-	var got admission
-	if err := from.ask(ctx, "/join", application{Format: registry.Format, Address: *n.address.Load()}, &got); err != nil {
+func (n *Node) renewVoterID(ctx context.Context, from *peer) error {
+	var got joinResponse
+	if err := from.request(ctx, "/join", joinRequest{Format: registry.Format, Address: *n.address.Load()}, &got); err != nil {
 		return err
 	}
 	if got.Generation > n.me.Generation {
 		n.log.Warn("the cluster was recovered while this station did not hear the others; it joins them again")
 	}
 	i := n.me
-	i.Station, i.Seat, i.Generation, i.Next, i.Lost = got.Station, got.Seat, got.Generation, toJoin, false
+	i.Station, i.VoterID, i.Generation, i.Next, i.Lost = got.Station, got.VoterID, got.Generation, toJoin, false
 	before := n.Registry.Snapshot()
-	if alone := registry.TakeMissing(before, got.Registry); len(alone) > 0 {
+	if alone := registry.ExtractMissing(before, got.Registry); len(alone) > 0 {
 		n.log.Warn("the registry of the cluster has forgotten sources that this station has; it brings them in again where nobody has saved other ones", "objects", alone)
 	}
-	if err := i.begin(n.opts.Folder, got.Registry, before); err != nil {
+	if err := i.initVoter(n.opts.Folder, got.Registry, before); err != nil {
 		return err
 	}
 	n.log.Warn("this station has got a new seat in the cluster, and starts anew", "generation", i.Generation)
-	n.end()
+	n.requestRestart()
 	return nil
 }

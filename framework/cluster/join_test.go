@@ -45,8 +45,8 @@ func TestJoinIsRefused(t *testing.T) {
 
 // TestLongStationID: neither does a station found a cluster with an id that is too long, nor join one.
 func TestLongStationID(t *testing.T) {
-	long, folder := id.Station(strings.Repeat("s", maxID+1)), filepath.Join(t.TempDir(), "cluster")
-	_, founded := Found(t.Context(), folder, long, local(""))
+	long, folder := id.Station(strings.Repeat("s", maxIDBytes+1)), filepath.Join(t.TempDir(), "cluster")
+	_, founded := Bootstrap(t.Context(), folder, long, local(""))
 	_, joined := Join(t.Context(), folder, long, "v1", local("127.0.0.1:1"), logger(t))
 	for _, err := range []error{founded, joined} {
 		if !errs.Is(err, errs.Invalid) || errs.From(err).Code != "bad_station_id" {
@@ -61,7 +61,7 @@ func TestPortIsTaken(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	at, folder := a.port.Addr().String(), filepath.Join(t.TempDir(), "cluster")
-	_, founded := Found(t.Context(), folder, "station2", Settings{Listen: at, Token: testToken})
+	_, founded := Bootstrap(t.Context(), folder, "station2", Settings{Listen: at, Token: testToken})
 	_, joined := Join(t.Context(), folder, "station2", "test", Settings{Listen: at, Join: at, Token: testToken}, logger(t))
 	for _, err := range []error{founded, joined} {
 		if !errs.Is(err, errs.Conflict) || !strings.Contains(err.Error(), "--cluster-listen") {
@@ -110,7 +110,7 @@ func TestKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := a.port.Addr().String()
-	for _, protocol := range []string{passing, talking, further, a.me.votes(a.me.Seat)} {
+	for _, protocol := range []string{protoForward, protoRPC, protoStream, a.me.raftProtocol(a.me.VoterID)} {
 		if _, err := dial(t.Context(), unknown, at, protocol, nil); !errors.Is(err, errUnknown) {
 			t.Errorf("an unknown key that connects for %s gets %v", protocol, err)
 		}
@@ -121,10 +121,10 @@ func TestKeys(t *testing.T) {
 		}
 		_ = conn.Close()
 	}
-	if _, err := dial(t.Context(), b.certificate, at, "votes/2/"+a.me.Seat, nil); err == nil {
+	if _, err := dial(t.Context(), b.certificate, at, "votes/2/"+a.me.VoterID, nil); err == nil {
 		t.Error("a station of another generation takes part in the votes")
 	}
-	if _, err := dial(t.Context(), b.certificate, at, talking, b.key); err == nil {
+	if _, err := dial(t.Context(), b.certificate, at, protoRPC, b.key); err == nil {
 		t.Error("a station answers for another one")
 	}
 
@@ -138,12 +138,12 @@ func TestKeys(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.until("its connections are closed", func() bool { return !b.passes("station1") && !a.passes("station2") })
-	if _, err := dial(t.Context(), b.certificate, at, talking, nil); !errors.Is(err, errRemoved) {
+	if _, err := dial(t.Context(), b.certificate, at, protoRPC, nil); !errors.Is(err, errRemoved) {
 		t.Errorf("a removed station that connects gets %v", err)
 	}
-	a.until("its seat is gone", func() bool { return len(a.ballot.votes()) == 1 })
+	a.until("its seat is gone", func() bool { return len(a.ballot.raft()) == 1 })
 	s := b.settings
-	if _, err := apply(t.Context(), b.certificate, s, application{Wish: "station2", Format: registry.Format}); !errs.Is(err, errs.Forbidden) || errs.From(err).Code != registry.Removed {
+	if _, err := requestJoin(t.Context(), b.certificate, s, joinRequest{RequestedID: "station2", Format: registry.Format}); !errs.Is(err, errs.Forbidden) || errs.From(err).Code != registry.CodeRemoved {
 		t.Errorf("a removed station that joins gets %v", err)
 	}
 }
@@ -176,7 +176,7 @@ func TestRecover(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return b.Health().OK && len(a.ballot.votes()) == 2 })
+	b.until("it takes part", func() bool { return b.Health().OK && len(a.ballot.raft()) == 2 })
 	a.Close()
 	a.ballot.lead("")
 	b.Close()
@@ -193,31 +193,31 @@ func TestRecover(t *testing.T) {
 
 	a.settings.Join = b.port.Addr().String()
 	a.start() // it is back, and votes for itself
-	a.ballot.lead(a.me.Seat)
+	a.ballot.lead(a.me.VoterID)
 	select {
-	case <-a.Again():
+	case <-a.RestartNeeded():
 	case <-time.After(testenv.Patience):
 		t.Fatal("it does not join again")
 	}
-	seat := a.me.Seat
+	voterID := a.me.VoterID
 	a.Close()
 	a.ballot = b.ballot
 	a.start()
-	if a.me.Seat == seat || a.me.Station != "station1" || a.me.Generation != b.me.Generation {
+	if a.me.VoterID == voterID || a.me.Station != "station1" || a.me.Generation != b.me.Generation {
 		t.Errorf("it is %+v now", a.me)
 	}
-	b.until("it takes part again", func() bool { return a.passes("station2") && b.passes("station1") && len(b.ballot.votes()) == 3 })
+	b.until("it takes part again", func() bool { return a.passes("station2") && b.passes("station1") && len(b.ballot.raft()) == 3 })
 }
 
-// TestRecoverBehindCopy: the plugin of the station that is recovered has not heard all that the station knows from others.
-func TestRecoverBehindCopy(t *testing.T) {
+// TestRecoverBehindCache: the plugin of the station that is recovered has not heard all that the station knows from others.
+func TestRecoverBehindCache(t *testing.T) {
 	t.Parallel()
 	edit := func(base uint64, text string) registry.Edit {
 		return registry.Edit{Object: "shop", Path: "shop.lua", Base: base, Version: storage.Version{Hash: storage.Hash([]byte(text)), Text: []byte(text)}}
 	}
 	a := found(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return b.Health().OK && len(a.ballot.votes()) == 2 })
+	b.until("it takes part", func() bool { return b.Health().OK && len(a.ballot.raft()) == 2 })
 	lagging := a.ballot.copied(t)
 	b.plugin.behind.Store(true)
 	if _, err := a.Registry.Publish(t.Context(), edit(0, "-- one")); err != nil {
@@ -238,31 +238,31 @@ func TestRecoverBehindCopy(t *testing.T) {
 	if done, err := b.Registry.Publish(t.Context(), edit(1, "-- two")); err != nil || done.Version.Number != 2 {
 		t.Errorf("a save after the recovery gives version %d, %v", done.Version.Number, err)
 	}
-	b.until("the new station has a seat", func() bool { return len(b.ballot.votes()) >= 2 })
+	b.until("the new station has a seat", func() bool { return len(b.ballot.raft()) >= 2 })
 }
 
-// TestLostSeat: a station that has lost what its plugin stored must not vote as before.
-func TestLostSeat(t *testing.T) {
+// TestLostVoterID: a station that has lost what its plugin stored must not vote as before.
+func TestLostVoterID(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return len(a.ballot.votes()) == 2 })
+	b.until("it takes part", func() bool { return len(a.ballot.raft()) == 2 })
 	b.Close()
-	seat := b.me.Seat
+	voterID := b.me.VoterID
 	if err := os.RemoveAll(b.me.PluginFolder(b.folder)); err != nil {
 		t.Fatal(err)
 	}
 	b.start()
-	if b.plugin.seat() != "" {
+	if b.plugin.voterID() != "" {
 		t.Error("it votes with what it has forgotten")
 	}
-	<-b.Again()
+	<-b.RestartNeeded()
 	b.Close()
 	b.start()
 	b.until("it has a new seat", func() bool {
-		votes := a.ballot.votes()
-		_, old := votes[seat]
-		_, now := votes[b.me.Seat]
+		raft := a.ballot.raft()
+		_, old := raft[voterID]
+		_, now := raft[b.me.VoterID]
 		return now && !old && b.me.Station == "station2" && b.passes("station1")
 	})
 }

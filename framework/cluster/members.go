@@ -12,23 +12,23 @@ import (
 
 // Members gives all stations, as this one knows them.
 func (n *Node) Members() (c model.Cluster) {
-	votes, homes, taking, others := n.status(n.ctx), n.Registry.Homes(), n.Registry.Unbegun(), *n.others.Load()
+	raft, homes, taking, others := n.status(n.ctx), n.Registry.HomeCounts(), n.Registry.PendingTakeovers(), *n.peers.Load()
 	lags := map[id.Station]time.Duration{}
 	for _, s := range n.Registry.Stations() {
-		m := model.Member{Station: s.ID, Address: s.Address, Voter: votes.Seats[s.Seat], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
+		m := model.Member{Station: s.ID, Address: s.Address, Voter: raft.Seats[s.VoterID], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
 		var r Report
 		switch o := others[s.ID]; {
 		case s.ID == n.me.Station:
 			m.Active, m.Version, m.Heartbeat, m.Address, r = true, n.opts.Version, time.Now(), *n.address.Load(), n.report(n.ctx)
 		case o != nil:
-			now := o.look()
-			m.Active, m.Version, m.Heartbeat, m.Address, r = now.active(), now.said.Version, now.seen, now.place.Address, now.said.Report
+			now := o.state()
+			m.Active, m.Version, m.Heartbeat, m.Address, r = now.active(), now.lastHeartbeat.Version, now.seen, now.location.Address, now.lastHeartbeat.Report
 		}
-		m.URL, m.CPU, m.Memory, m.Objects, m.Copying = r.URL, r.CPU, r.Memory, r.Objects, r.Copying
+		m.URL, m.CPU, m.Memory, m.Objects, m.Copying = r.URL, r.CPU, r.Memory, r.Objects, r.Syncing
 		for station, lag := range r.Lags { // behind what s is the home of
 			lags[station] = max(lags[station], lag)
 		}
-		if s.Seat == votes.Leader {
+		if s.VoterID == raft.Leader {
 			c.Leader = s.ID
 		}
 		c.Members = append(c.Members, m)
@@ -42,54 +42,54 @@ func (n *Node) Members() (c model.Cluster) {
 // Home gives the station that runs an object; empty if the cluster does not know the object.
 func (n *Node) Home(object id.Object) id.Station { return n.Registry.Home(object) }
 
-// sureFor is how long a station may rely on what the registry has said when it was asked. If it is cut off, others take over
+// leaseDuration is how long a station may rely on what the registry has said when it was asked. If it is cut off, others take over
 // later, and repeat what it has done since.
-const sureFor = time.Second
+const leaseDuration = time.Second
 
 // IsHome reports whether this station runs an object at this moment, and not only as far as it knows: others may have taken
 // over the objects of a station that was frozen or cut off. Without a leader it is false.
 func (n *Node) IsHome(object id.Object) bool {
-	return n.Home(object) == n.me.Station && n.isSure() && n.Home(object) == n.me.Station
+	return n.Home(object) == n.me.Station && n.hasLease() && n.Home(object) == n.me.Station
 }
 
-// isSure reports whether this station knows all that was decided until a moment ago. If need be it asks, once for all who
+// hasLease reports whether this station knows all that was decided until a moment ago. If need be it asks, once for all who
 // want to know.
-func (n *Node) isSure() bool {
-	if at := n.sure.Load(); at != nil && isSince(*at, sureFor) {
+func (n *Node) hasLease() bool {
+	if at := n.leaseStart.Load(); at != nil && isWithin(*at, leaseDuration) {
 		return true
 	}
-	at, err, _ := n.asking.Do("", func() (any, error) {
-		ctx, cancel := context.WithTimeout(n.ctx, leaderTime)
+	at, err, _ := n.renewing.Do("", func() (any, error) {
+		ctx, cancel := context.WithTimeout(n.ctx, leaderTimeout)
 		defer cancel()
 		began := time.Now()
 		if err := n.Registry.Sync(ctx); err != nil {
 			return began, err
 		}
-		n.sure.Store(&began)
+		n.leaseStart.Store(&began)
 		return began, nil
 	})
-	return err == nil && isSince(at.(time.Time), leaderTime) // else the station was frozen while it asked
+	return err == nil && isWithin(at.(time.Time), leaderTimeout) // else the station was frozen while it asked
 }
 
-// isSince reports whether less than a time has passed since a moment. While a machine sleeps, only one of its two clocks may go on.
-func isSince(at time.Time, d time.Duration) bool {
+// isWithin reports whether less than a time has passed since a moment. While a machine sleeps, only one of its two clocks may go on.
+func isWithin(at time.Time, d time.Duration) bool {
 	now := time.Now()
 	return now.Sub(at) < d && now.Round(0).Sub(at.Round(0)).Abs() < d
 }
 
-// foreign says which other station does not understand this one; empty if all do that answer.
-func (n *Node) foreign() string {
-	others := *n.others.Load()
+// incompatibility says which other station does not understand this one; empty if all do that answer.
+func (n *Node) incompatibility() string {
+	others := *n.peers.Load()
 	for _, name := range slices.Sorted(maps.Keys(others)) {
-		if now := others[name].look(); now.foreign != "" {
-			return now.foreign
+		if now := others[name].state(); now.incompatibility != "" {
+			return now.incompatibility
 		}
 	}
 	return ""
 }
 
-// Apart reports whether this station takes no part in its cluster until an operator does something: it was removed, or runs
+// Excluded reports whether this station takes no part in its cluster until an operator does something: it was removed, or runs
 // another build than those that lead.
-func (n *Node) Apart() bool {
-	return n.Removed() || n.foreign() != "" && n.status(n.ctx).Leader == ""
+func (n *Node) Excluded() bool {
+	return n.Removed() || n.incompatibility() != "" && n.status(n.ctx).Leader == ""
 }

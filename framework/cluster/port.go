@@ -26,18 +26,20 @@ import (
 // What a connection is for, as the TLS handshake says. See also Identity.votes. The number of a protocol rises when older
 // builds would misunderstand it. They do if /objects/{id} gets a parameter: an older build calls the object with it.
 const (
-	passing = "station/2" // requests of clients that a station passes on
-	talking = "cluster/3" // what stations ask each other
-	further = "stream/1"  // large bodies of both
-	joining = "join/3"    // one request of a station that is no member yet
-	foreign = "build/1"   // what two builds agree on that know no other protocol of each other; nothing follows
+	protoForward      = "station/2" // requests of clients that a station passes on
+	protoRPC          = "cluster/3" // what stations ask each other
+	protoStream       = "stream/1"  // large bodies of both
+	protoJoin         = "join/3"    // one request of a station that is no member yet
+	protoIncompatible = "build/1"   // what two builds agree on that know no other protocol of each other; nothing follows
 )
 
-// votes is the protocol of the plugins' connections. It names generation and seat, so that nobody
+// raftProtocol is the protocol of the plugins' connections. It names generation and seat, so that nobody
 // takes this station for the one that it was before it joined anew.
-func (i *Identity) votes(seat string) string { return fmt.Sprintf("votes/%d/%s", i.Generation, seat) }
+func (i *Identity) raftProtocol(voterID string) string {
+	return fmt.Sprintf("votes/%d/%s", i.Generation, voterID)
+}
 
-const handshakeTime = 5 * time.Second
+const handshakeTimeout = 5 * time.Second
 
 // certificate has the station's key, which others compare with the registry, and the version of its binary.
 func certificate(key ed25519.PrivateKey, version string) (tls.Certificate, error) {
@@ -53,16 +55,16 @@ func certificate(key ed25519.PrivateKey, version string) (tls.Certificate, error
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, err
 }
 
-// otherBuild is the code of the error for a station that this one does not understand.
-const otherBuild = "other_build"
+// codeIncompatible is the code of the error for a station that this one does not understand.
+const codeIncompatible = "other_build"
 
-// foreignTo gives that error. The certificates say which versions run; theirs is nil for a build that does not say it.
-func foreignTo(own, theirs *x509.Certificate, at string) error {
+// errIncompatible gives that error. The certificates say which versions run; theirs is nil for a build that does not say it.
+func errIncompatible(own, theirs *x509.Certificate, at string) error {
 	version := "an earlier version"
 	if theirs != nil && len(theirs.Subject.Organization) > 0 {
 		version = "the version " + theirs.Subject.Organization[0]
 	}
-	return errs.New(errs.Conflict, otherBuild, "The station at %s runs %s, and this one %s: they do not understand each other. Install the same version on all stations.",
+	return errs.New(errs.Conflict, codeIncompatible, "The station at %s runs %s, and this one %s: they do not understand each other. Install the same version on all stations.",
 		at, version, own.Subject.Organization[0])
 }
 
@@ -94,11 +96,11 @@ var (
 
 // dial opens a connection for one protocol. The key is that of the station which must answer, nil for any.
 func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []byte) (*tls.Conn, error) {
-	ctx, cancel := context.WithTimeout(ctx, handshakeTime)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	protocols := []string{protocol}
-	if protocol == talking || protocol == joining { // these come first
-		protocols = append(protocols, foreign)
+	if protocol == protoRPC || protocol == protoJoin { // these come first
+		protocols = append(protocols, protoIncompatible)
 	}
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{own}, NextProtos: protocols,
@@ -118,15 +120,15 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		if len(protocols) > 1 && strings.HasSuffix(err.Error(), "no application protocol") { // the type of this alert is private
-			err = foreignTo(own.Leaf, nil, at)
+			err = errIncompatible(own.Leaf, nil, at)
 		}
 		return nil, err
 	}
-	if s := conn.ConnectionState(); s.NegotiatedProtocol == foreign {
+	if s := conn.ConnectionState(); s.NegotiatedProtocol == protoIncompatible {
 		_ = conn.Close()
-		return nil, foreignTo(own.Leaf, s.PeerCertificates[0], at)
+		return nil, errIncompatible(own.Leaf, s.PeerCertificates[0], at)
 	}
-	if protocol == joining {
+	if protocol == protoJoin {
 		return conn, nil
 	}
 	stop := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
@@ -151,11 +153,11 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 type port struct {
 	node *Node
 	net.Listener
-	tls       *tls.Config
-	strangers *strangers
-	removed   sync.Map // keys of removed stations that have tried to connect
-	streams   *kernelside.Streams
-	votes     chan net.Conn // for the plugin
+	tls             *tls.Config
+	unauthenticated *unauthenticatedConns
+	removed         sync.Map // keys of removed stations that have tried to connect
+	streams         *kernelside.Streams
+	raftConns       chan net.Conn // for the plugin
 
 	mu    sync.Mutex
 	conns map[*conn]struct{} // that members have opened
@@ -178,10 +180,10 @@ func (c *conn) Close() error {
 }
 
 func (n *Node) openPort(ln net.Listener) *port {
-	p := &port{node: n, Listener: ln, strangers: newStrangers(), streams: kernelside.NewStreams(), votes: make(chan net.Conn), conns: map[*conn]struct{}{}}
+	p := &port{node: n, Listener: ln, unauthenticated: newUnauthenticatedConns(), streams: kernelside.NewStreams(), raftConns: make(chan net.Conn), conns: map[*conn]struct{}{}}
 	p.tls = &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{n.certificate}, ClientAuth: tls.RequireAnyClientCert,
-		NextProtos: []string{passing, talking, further, n.me.votes(n.me.Seat), joining, foreign}, SessionTicketsDisabled: true,
+		NextProtos: []string{protoForward, protoRPC, protoStream, n.me.raftProtocol(n.me.VoterID), protoJoin, protoIncompatible}, SessionTicketsDisabled: true,
 	}
 	return p
 }
@@ -197,51 +199,51 @@ func (p *port) serve() {
 			time.Sleep(10 * time.Millisecond)
 			continue
 		}
-		known := p.strangers.add(raw)
+		known := p.unauthenticated.add(raw)
 		p.node.tasks.Go(func() {
 			defer known()
-			p.take(raw, known)
+			p.handle(raw, known)
 		})
 	}
 }
 
-// take serves one connection. It calls known once the other side has shown that it is a member, or knows the join token.
-func (p *port) take(raw net.Conn, known func()) {
+// handle serves one connection. It calls known once the other side has shown that it is a member, or knows the join token.
+func (p *port) handle(raw net.Conn, known func()) {
 	c := &conn{Conn: tls.Server(socket.New(raw), p.tls), port: p}
-	ctx, cancel := context.WithTimeout(p.node.ctx, handshakeTime)
+	ctx, cancel := context.WithTimeout(p.node.ctx, handshakeTimeout)
 	err := c.HandshakeContext(ctx)
 	cancel()
 	s := c.ConnectionState()
-	if err == nil && s.NegotiatedProtocol == joining {
-		p.node.answerJoin(c.Conn, known)
+	if err == nil && s.NegotiatedProtocol == protoJoin {
+		p.node.serveJoin(c.Conn, known)
 	}
-	if err == nil && (s.NegotiatedProtocol == joining || s.NegotiatedProtocol == foreign) {
+	if err == nil && (s.NegotiatedProtocol == protoJoin || s.NegotiatedProtocol == protoIncompatible) {
 		_ = c.Conn.Close()
 		return
 	}
 	c.key, c.protocol = keyOf(s), s.NegotiatedProtocol
-	from, member, removed := p.node.Registry.KeyOf(c.key)
+	from, member, removed := p.node.Registry.StationByKey(c.key)
 	c.from = from.ID
 	if err != nil || !member {
-		p.turnAway(c, removed, err)
+		p.reject(c, removed, err)
 		return
 	}
 	known()
 	p.mu.Lock()
 	p.conns[c] = struct{}{}
 	p.mu.Unlock()
-	station := p.node.station.Load()
-	if p.node.ctx.Err() != nil || p.node.leaving.Load() && c.asks() || c.protocol == passing && station == nil ||
-		c.protocol == p.node.me.votes(p.node.me.Seat) && p.node.mayVote(c.from) != nil {
+	station := p.node.service.Load()
+	if p.node.ctx.Err() != nil || p.node.leaving.Load() && c.carriesRequests() || c.protocol == protoForward && station == nil ||
+		c.protocol == p.node.me.raftProtocol(p.node.me.VoterID) && p.node.mayVote(c.from) != nil {
 		_, _ = c.Write([]byte{notNow}) // the other side tries again
 		_ = c.Close()
 		return
 	}
-	p.answer(c, station)
+	p.serveMember(c, station)
 }
 
-// turnAway closes a connection whose other side is no member, and says why.
-func (p *port) turnAway(c *conn, removed bool, err error) {
+// reject closes a connection whose other side is no member, and says why.
+func (p *port) reject(c *conn, removed bool, err error) {
 	why := []byte{fromUnknown}
 	if removed {
 		why = []byte{fromRemoved}
@@ -256,53 +258,53 @@ func (p *port) turnAway(c *conn, removed bool, err error) {
 	_ = c.Conn.Close()
 }
 
-// asks reports whether the connection is one for questions, which its other side closes.
-func (c *conn) asks() bool { return c.protocol == passing || c.protocol == talking }
+// carriesRequests reports whether the connection is one for questions, which its other side closes.
+func (c *conn) carriesRequests() bool { return c.protocol == protoForward || c.protocol == protoRPC }
 
-// answer serves a member's connection. Whoever takes it closes it.
-func (p *port) answer(c *conn, station *Answers) {
+// serveMember serves a member's connection. Whoever takes it closes it.
+func (p *port) serveMember(c *conn, station *Service) {
 	if _, err := c.Write([]byte{accepted}); err != nil {
 		_ = c.Close()
 		return
 	}
 	switch c.protocol {
-	case passing:
+	case protoForward:
 		_ = kernelside.ServePeer(c, p.streams, station.API) // the other side notices too, and connects again
-	case talking:
-		_ = kernelside.ServePeer(c, p.streams, p.node.answers(c.from))
-	case further:
+	case protoRPC:
+		_ = kernelside.ServePeer(c, p.streams, p.node.peerHandler(c.from))
+	case protoStream:
 		p.streams.Take(c)
 	default:
 		select {
-		case p.votes <- c:
+		case p.raftConns <- c:
 		case <-p.node.ctx.Done():
 			_ = c.Close()
 		}
 	}
 }
 
-// asked reports whether other stations may still ask something.
-func (p *port) asked() bool {
+// hasRequestConns reports whether other stations may still ask something.
+func (p *port) hasRequestConns() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for c := range p.conns {
-		if c.asks() {
+		if c.carriesRequests() {
 			return true
 		}
 	}
 	return false
 }
 
-// refuse closes the connections of stations that are members no more.
-func (p *port) refuse() {
+// closeRemoved closes the connections of stations that are members no more.
+func (p *port) closeRemoved() {
 	p.close(func(c *conn) bool {
-		_, member, _ := p.node.Registry.KeyOf(c.key)
+		_, member, _ := p.node.Registry.StationByKey(c.key)
 		return !member
 	})
 }
 
-// hangUp closes the connections of one station, or of all if it is not named.
-func (p *port) hangUp(from id.Station) {
+// disconnect closes the connections of one station, or of all if it is not named.
+func (p *port) disconnect(from id.Station) {
 	p.close(func(c *conn) bool { return from == "" || c.from == from })
 }
 
@@ -322,7 +324,7 @@ type network struct{ *port }
 
 func (w network) Accept() (net.Conn, error) {
 	select {
-	case c := <-w.votes:
+	case c := <-w.raftConns:
 		return c, nil
 	case <-w.node.ctx.Done():
 		return nil, net.ErrClosed
@@ -331,10 +333,10 @@ func (w network) Accept() (net.Conn, error) {
 
 func (w network) Close() error { return nil }
 
-func (w network) Dial(ctx context.Context, seat string) (net.Conn, error) {
-	name, _, _ := strings.Cut(seat, ".") // see registry.NewSeat
+func (w network) Dial(ctx context.Context, voterID string) (net.Conn, error) {
+	name, _, _ := strings.Cut(voterID, ".") // see registry.NewVoterID
 	if err := w.node.mayVote(id.Station(name)); err != nil {
 		return nil, err
 	}
-	return w.node.other(id.Station(name)).dial(ctx, w.node.me.votes(seat))
+	return w.node.peer(id.Station(name)).dial(ctx, w.node.me.raftProtocol(voterID))
 }

@@ -80,7 +80,7 @@ func TestRaftOfTwo(t *testing.T) {
 	a.settings.Join = b.port.Addr().String()
 	a.start()
 	select {
-	case <-a.Again():
+	case <-a.RestartNeeded():
 	case <-time.After(testenv.Patience):
 		t.Fatal("the station that was lost does not join again")
 	}

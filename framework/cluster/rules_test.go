@@ -13,15 +13,15 @@ import (
 
 func TestDead(t *testing.T) {
 	t.Parallel()
-	a, b, now := new(other), new(other), time.Now()
-	k := &keeper{Node: new(Node), looked: now, homes: map[id.Station]int{"a": 1, "b": 1}}
-	k.others.Store(&map[id.Station]*other{"a": a, "b": b, "without objects": new(other)})
-	pass := func(long time.Duration, answers ...*other) {
+	a, b, now := new(peer), new(peer), time.Now()
+	k := &balancer{Node: new(Node), checkedAt: now, homes: map[id.Station]int{"a": 1, "b": 1}}
+	k.peers.Store(&map[id.Station]*peer{"a": a, "b": b, "without objects": new(peer)})
+	pass := func(long time.Duration, answers ...*peer) {
 		for _, o := range answers {
 			o.silent = 0
 		}
 		now = now.Add(long)
-		k.listen(now)
+		k.trackSilence(now)
 	}
 	for range 9 {
 		pass(time.Second, b)
@@ -33,11 +33,11 @@ func TestDead(t *testing.T) {
 	if dead := k.dead(); !slices.Equal(dead, []id.Station{"a"}) {
 		t.Errorf("after 10 seconds %v are dead", dead)
 	}
-	b.seen, b.said.Reaches = time.Now(), []id.Station{"a"}
+	b.seen, b.lastHeartbeat.Reaches = time.Now(), []id.Station{"a"}
 	if dead := k.dead(); len(dead) != 0 {
 		t.Errorf("%v are dead, though somebody reaches them", dead)
 	}
-	b.said.Reaches = nil
+	b.lastHeartbeat.Reaches = nil
 	pass(time.Second, a, b)
 	if dead := k.dead(); len(dead) != 0 {
 		t.Errorf("%v are dead, though they have answered", dead)
@@ -60,14 +60,14 @@ func TestSpread(t *testing.T) {
 	t.Parallel()
 	objects := numbered(12)
 	for name, c := range map[string]struct {
-		all  []standing
+		all  []stationLoad
 		want map[id.Station]int
 	}{
-		"evenly":                {[]standing{{"a", true, 0, 0}, {"b", true, 0, 0}, {"c", true, 0, 0}}, map[id.Station]int{"a": 4, "b": 4, "c": 4}},
-		"less to the busy one":  {[]standing{{"a", true, 0, 100}, {"b", true, 0, 0}}, map[id.Station]int{"a": 4, "b": 8}},
-		"more to who has fewer": {[]standing{{"a", true, 10, 0}, {"b", true, 0, 0}}, map[id.Station]int{"a": 1, "b": 11}},
-		"not to all":            {[]standing{{"a", false, 0, 0}, {"b", true, 90, 90}}, map[id.Station]int{"b": 12}},
-		"to nobody":             {[]standing{{"a", false, 0, 0}}, map[id.Station]int{}},
+		"evenly":                {[]stationLoad{{"a", true, 0, 0}, {"b", true, 0, 0}, {"c", true, 0, 0}}, map[id.Station]int{"a": 4, "b": 4, "c": 4}},
+		"less to the busy one":  {[]stationLoad{{"a", true, 0, 100}, {"b", true, 0, 0}}, map[id.Station]int{"a": 4, "b": 8}},
+		"more to who has fewer": {[]stationLoad{{"a", true, 10, 0}, {"b", true, 0, 0}}, map[id.Station]int{"a": 1, "b": 11}},
+		"not to all":            {[]stationLoad{{"a", false, 0, 0}, {"b", true, 90, 90}}, map[id.Station]int{"b": 12}},
+		"to nobody":             {[]stationLoad{{"a", false, 0, 0}}, map[id.Station]int{}},
 	} {
 		got := map[id.Station]int{}
 		for _, to := range spread(objects, c.all) {
@@ -95,33 +95,33 @@ func TestExcess(t *testing.T) {
 		{50, 35, true, 10},
 		{30, 60, true, 0},
 	} {
-		all := []standing{{"a", true, c.mine, 0}, {"b", true, c.others, 0}, {"c", true, c.others, 0}, {"d", false, 1000, 0}}
+		all := []stationLoad{{"a", true, c.mine, 0}, {"b", true, c.others, 0}, {"c", true, c.others, 0}, {"d", false, 1000, 0}}
 		if got := excess("a", all, c.begun); got != c.want {
 			t.Errorf("%+v: %d", c, got)
 		}
 	}
-	if got := excess("a", []standing{{"a", true, 6, 0}, {"b", true, 6, 0}, {"c", true, 0, 0}}, false); got != 2 {
+	if got := excess("a", []stationLoad{{"a", true, 6, 0}, {"b", true, 6, 0}, {"c", true, 0, 0}}, false); got != 2 {
 		t.Errorf("a gives %d to a station that has none", got)
 	}
-	if got := excess("d", []standing{{"d", false, 1000, 0}}, false); got != 0 {
+	if got := excess("d", []stationLoad{{"d", false, 1000, 0}}, false); got != 0 {
 		t.Errorf("where nobody takes objects there are %d too many", got)
 	}
 }
 
 func TestOverloaded(t *testing.T) {
 	t.Parallel()
-	all := func(a, b, c float64) []standing {
-		return []standing{{"a", true, 1, a}, {"b", true, 1, b}, {"c", true, 1, c}}
+	all := func(a, b, c float64) []stationLoad {
+		return []stationLoad{{"a", true, 1, a}, {"b", true, 1, b}, {"c", true, 1, c}}
 	}
 	for _, c := range []struct {
-		all  []standing
+		all  []stationLoad
 		want id.Station // to which a gives
 	}{
 		{all(30, 10, 20), "b"},
 		{all(29, 10, 20), ""},
 		{all(30, 10, 31), ""}, // c gives
 		{all(10, 30, 30), ""},
-		{[]standing{{"a", true, 1, 90}, {"b", false, 1, 0}}, ""},
+		{[]stationLoad{{"a", true, 1, 90}, {"b", false, 1, 0}}, ""},
 	} {
 		to, much := overloaded("a", c.all)
 		if much != (c.want != "") || much && to.id != c.want {
@@ -163,7 +163,7 @@ func TestNoPingPong(t *testing.T) {
 	}
 	moves := map[id.Object]int{}
 	for range 100 {
-		all := []standing{{id: "a", takes: true}, {id: "b", takes: true}, {id: "c", takes: true}}
+		all := []stationLoad{{id: "a", accepts: true}, {id: "b", accepts: true}, {id: "c", accepts: true}}
 		for object, home := range homes {
 			all[home[0]-'a'].load += float64(calls[object]) / 30
 		}
@@ -199,10 +199,10 @@ func TestEven(t *testing.T) {
 	t.Parallel()
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
-		all := make([]standing, 2+r.IntN(6))
+		all := make([]stationLoad, 2+r.IntN(6))
 		total, moved := 0, 0
 		for i := range all {
-			all[i] = standing{id: id.Station(rune('a' + i)), takes: true, homes: r.IntN(100), load: 0}
+			all[i] = stationLoad{id: id.Station(rune('a' + i)), accepts: true, homes: r.IntN(100), load: 0}
 			total += all[i].homes
 		}
 		for range 10 {
@@ -212,7 +212,7 @@ func TestEven(t *testing.T) {
 				moved += gives
 				all[i].homes -= gives
 				for _, to := range spread(numbered(gives), slices.Delete(slices.Clone(was), i, i+1)) {
-					all[slices.IndexFunc(all, func(s standing) bool { return s.id == to })].homes++
+					all[slices.IndexFunc(all, func(s stationLoad) bool { return s.id == to })].homes++
 				}
 			}
 		}
@@ -229,7 +229,7 @@ func TestEven(t *testing.T) {
 
 func TestChoose(t *testing.T) {
 	t.Parallel()
-	all := []standing{{"a", true, 8, 0}, {"b", true, 0, 0}}
+	all := []stationLoad{{"a", true, 8, 0}, {"b", true, 0, 0}}
 	uses := []use{{"busy", 9}, {"rests", 0}, {"less", 2}, {"never", 0}}
 	for _, c := range []struct {
 		why  reason

@@ -24,18 +24,18 @@ func (m *member) copied() *member {
 
 // session gives the number of the session that runs.
 func (m *member) session() session {
-	m.memory.mu.Lock()
-	defer m.memory.mu.Unlock()
-	return m.memory.current
+	m.sessions.mu.Lock()
+	defer m.sessions.mu.Unlock()
+	return m.sessions.current
 }
 
 // remembers reports whether the station remembers the newest of another one.
 func (m *member) remembers(other *member) func() bool {
 	return func() bool {
 		current := other.session()
-		m.memory.mu.Lock()
-		defer m.memory.mu.Unlock()
-		known := m.memory.Others[other.me.Station]
+		m.sessions.mu.Lock()
+		defer m.sessions.mu.Unlock()
+		known := m.sessions.Peers[other.me.Station]
 		return current != 0 && known.Session == current && known.Stored == other.plugin.stored()
 	}
 }
@@ -44,7 +44,7 @@ func (m *member) remembers(other *member) func() bool {
 func (m *member) kill() {
 	m.cancel()
 	_ = m.port.Close()
-	m.port.hangUp("")
+	m.port.disconnect("")
 	m.tasks.Wait()
 }
 
@@ -52,9 +52,9 @@ func (m *member) kill() {
 func (m *member) awaitAgain() {
 	m.t.Helper()
 	select {
-	case <-m.Again():
+	case <-m.RestartNeeded():
 	case <-time.After(time.Minute):
-		m.t.Fatalf("%s goes on as it is", m.me.Seat)
+		m.t.Fatalf("%s goes on as it is", m.me.VoterID)
 	}
 }
 
@@ -81,7 +81,7 @@ func TestTwoMachinesOneKey(t *testing.T) {
 	c := b.copied()
 	c.start()
 	began := time.Now()
-	if c.AwaitGreeting(t.Context()) == nil && time.Since(began) < helloEvery { // on a busy machine the others may take longer to find out
+	if c.AwaitHeartbeat(t.Context()) == nil && time.Since(began) < heartbeatInterval { // on a busy machine the others may take longer to find out
 		t.Error("it is not refused before it answers others")
 	}
 	c.refusedFor(b)
@@ -93,7 +93,7 @@ func TestTwoMachinesOneKey(t *testing.T) {
 	c = b.copied()
 	c.start()
 	a.until("a copy goes on if the original is down", func() bool { return a.passes("station2") })
-	if err := c.AwaitGreeting(t.Context()); err != nil {
+	if err := c.AwaitHeartbeat(t.Context()); err != nil {
 		t.Errorf("it stops: %v", err)
 	}
 	b.start()
@@ -109,10 +109,10 @@ func TestTwoMachinesMeet(t *testing.T) {
 	b.leaving.Store(true) // it answers nobody, as if it were cut off
 	c := b.copied()
 	c.start()
-	if err := c.AwaitGreeting(t.Context()); err != nil {
+	if err := c.AwaitHeartbeat(t.Context()); err != nil {
 		t.Fatalf("the second one is refused, though the first one does not answer: %v", err)
 	}
-	a.until("it takes the second one for the station", func() bool { return a.other("station2").look().session == c.session() })
+	a.until("it takes the second one for the station", func() bool { return a.peer("station2").state().session == c.session() })
 	b.leaving.Store(false)
 	c.refusedFor(b)
 	a.until("the first one goes on", func() bool { return a.passes("station2") })
@@ -125,12 +125,12 @@ func TestRestartsAtOnce(t *testing.T) {
 	b := a.join()
 	c := a.join()
 	a.until("all know each other", func() bool { return a.reaches("station2")() && a.reaches("station3")() && c.reaches("station2")() })
-	seat := b.me.Seat
+	voterID := b.me.VoterID
 	c.kill()
 	for range 5 {
 		b.kill()
 		b.start()
-		if err := b.AwaitGreeting(t.Context()); err != nil {
+		if err := b.AwaitHeartbeat(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		a.until("it is back", func() bool {
@@ -139,13 +139,13 @@ func TestRestartsAtOnce(t *testing.T) {
 	}
 	c.start() // it was away all the time
 	c.until("it votes with the others", func() bool { return c.mayVote("station2") == nil && b.mayVote("station3") == nil })
-	if b.me.Seat != seat || b.forgot.Load() {
+	if b.me.VoterID != voterID || b.forgot.Load() {
 		t.Error("it has lost its seat")
 	}
 }
 
-// TestForgottenVotes: a station with an older folder does not vote, and gets a new seat as soon as somebody leads.
-func TestForgottenVotes(t *testing.T) {
+// TestLostRaftLog: a station with an older folder does not vote, and gets a new seat as soon as somebody leads.
+func TestLostRaftLog(t *testing.T) {
 	t.Parallel()
 	for what, forget := range map[string]func(b *member) *member{
 		"the folder of an earlier session": func(b *member) *member {
@@ -173,20 +173,20 @@ func TestForgottenVotes(t *testing.T) {
 			a.ballot.lead("")
 			older.start()
 			older.until("it notices", older.forgot.Load)
-			if _, err := a.plugin.open.Network.Dial(t.Context(), b.me.Seat); err == nil || older.mayVote("station1") == nil {
+			if _, err := a.plugin.open.Network.Dial(t.Context(), b.me.VoterID); err == nil || older.mayVote("station1") == nil {
 				t.Error("votes pass")
 			}
 			older.kill()
 			older.start() // it must not have forgotten that either
-			if older.plugin.seat() != "" || !older.forgot.Load() {
+			if older.plugin.voterID() != "" || !older.forgot.Load() {
 				t.Error("it votes again after the next start")
 			}
-			a.ballot.lead(a.me.Seat)
+			a.ballot.lead(a.me.VoterID)
 			older.awaitAgain()
 			older.Close()
 			older.start()
 			older.until("it votes with a new seat", func() bool {
-				return older.me.Seat != b.me.Seat && a.mayVote("station2") == nil && older.mayVote("station1") == nil && !older.forgot.Load()
+				return older.me.VoterID != b.me.VoterID && a.mayVote("station2") == nil && older.mayVote("station1") == nil && !older.forgot.Load()
 			})
 
 			older.kill()
@@ -223,16 +223,16 @@ func TestGoneOnWithoutForgotten(t *testing.T) {
 	publishes(c, "new", older, c)
 	older.until("it votes for good", older.voted.Load)
 	a.settings.Join = older.port.Addr().String()
-	seat := a.me.Seat
+	voterID := a.me.VoterID
 	a.start()
 	a.awaitAgain()
 	a.stop()
 	a.start()
 	publishes(a, "newer", a, older, c)
-	if _, known := a.Registry.Source("forgotten"); known || a.me.Seat == seat {
+	if _, known := a.Registry.Source("forgotten"); known || a.me.VoterID == voterID {
 		t.Error("it still has its own registry")
 	}
-	if older.forgot.Load() || older.me.Seat != b.me.Seat {
+	if older.forgot.Load() || older.me.VoterID != b.me.VoterID {
 		t.Error("the station that the others needed has lost its seat")
 	}
 }
@@ -256,15 +256,15 @@ func TestOnlyVoterForgets(t *testing.T) {
 	}
 }
 
-// TestMemory: sessions have rising numbers, whatever the clock and the disk do, and the list of them is bounded.
-func TestMemory(t *testing.T) {
+// TestSessionStore: sessions have rising numbers, whatever the clock and the disk do, and the list of them is bounded.
+func TestSessionStore(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "memory.json")
-	begin := func(earlier session) *memory {
+	begin := func(earlier session) *sessionStore {
 		t.Helper()
-		m, err := openMemory(file)
+		m, err := openSessionStore(file)
 		if err == nil {
-			err = m.begin(earlier)
+			err = m.start(earlier)
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -289,13 +289,13 @@ func TestMemory(t *testing.T) {
 		t.Errorf("it keeps %d sessions", len(m.Sessions))
 	}
 
-	m, err := openMemory(file)
+	m, err := openSessionStore(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	last := m.Sessions[len(m.Sessions)-1]
 	m.file = filepath.Join(file, "no folder")
-	if err := m.begin(0); err == nil || m.current != last || len(m.Sessions) != maxSessions {
+	if err := m.start(0); err == nil || m.current != last || len(m.Sessions) != maxSessions {
 		t.Errorf("a session whose number cannot be kept is %d, %v; the last one was %d", m.current, err, last)
 	}
 }

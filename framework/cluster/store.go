@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// leaderTime is how long a change waits for a leader.
-	leaderTime = 3 * time.Second
-	// lagTime is how long the plugin may take for what another station's has.
-	lagTime = time.Second
+	// leaderTimeout is how long a change waits for a leader.
+	leaderTimeout = 3 * time.Second
+	// lagTimeout is how long the plugin may take for what another station's has.
+	lagTimeout = time.Second
 )
 
 // store is the cluster's store as the registry uses it: the plugin's, with help of the others.
 type store struct{ *Node }
 
 func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderTime+lagTime) // the last trial is not cut short: its outcome would be open
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout+lagTimeout) // the last trial is not cut short: its outcome would be open
 	defer cancel()
 	began := time.Now()
 	for sent := false; ; { // to somebody who may yet decide it
@@ -31,14 +31,14 @@ func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, e
 		default:
 			return done, err
 		}
-		over := time.Since(began) > leaderTime || ctx.Err() != nil
+		over := time.Since(began) > leaderTimeout || ctx.Err() != nil
 		switch {
 		case over && sent:
 			return done, errs.Wrap(errs.Unknown, "cluster.Change", err, "The station that led the cluster went away; the change may or may not have been made.")
 		case over:
 			return done, noLeader(err)
 		}
-		time.Sleep(pause)
+		time.Sleep(minHeartbeatGap)
 	}
 }
 
@@ -47,7 +47,7 @@ func (n store) decide(ctx context.Context, c cluster.Change) (done cluster.Chang
 	done, err = n.change(ctx, c)
 	if errs.Is(err, errs.Unavailable) && errs.From(err).Code == cluster.NotLeader {
 		if o := n.leader(ctx); o != nil {
-			err = o.askRegistry(ctx, "/change", c, &done)
+			err = o.requestRegistry(ctx, "/change", c, &done)
 		}
 	}
 	return done, err
@@ -71,10 +71,10 @@ func noLeader(cause error) error {
 }
 
 // leader gives the station that leads, if that is another one.
-func (n *Node) leader(ctx context.Context) *other {
-	seat := n.status(ctx).Leader
-	for name, o := range *n.others.Load() {
-		if s, _ := n.Registry.Station(name); seat != "" && s.Seat == seat {
+func (n *Node) leader(ctx context.Context) *peer {
+	voterID := n.status(ctx).Leader
+	for name, o := range *n.peers.Load() {
+		if s, _ := n.Registry.Station(name); voterID != "" && s.VoterID == voterID {
 			return o
 		}
 	}
@@ -99,11 +99,11 @@ func (n store) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 		select {
 		case r := <-own:
 			return r.news, r.err
-		case <-time.After(lagTime):
+		case <-time.After(lagTimeout):
 		}
 		if o := n.ahead(after); o != nil {
 			var news cluster.News
-			if err := o.askRegistry(ctx, "/news", after, &news); err == nil && news.Revision > after {
+			if err := o.requestRegistry(ctx, "/news", after, &news); err == nil && news.Revision > after {
 				return news, nil
 			}
 		}
@@ -111,9 +111,9 @@ func (n store) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 }
 
 // ahead gives a station whose registry has a later revision.
-func (n *Node) ahead(revision uint64) *other {
-	for _, o := range *n.others.Load() {
-		if now := o.look(); now.active() && now.said.Generation == n.me.Generation && now.said.Revision > revision {
+func (n *Node) ahead(revision uint64) *peer {
+	for _, o := range *n.peers.Load() {
+		if now := o.state(); now.active() && now.lastHeartbeat.Generation == n.me.Generation && now.lastHeartbeat.Revision > revision {
 			return o
 		}
 	}

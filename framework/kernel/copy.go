@@ -56,14 +56,14 @@ func PositionOf(o storage.ObjectInfo) lineage.Position {
 }
 
 // PlaceOf gives the place of a copy from what storage says of it.
-func PlaceOf(o storage.ObjectInfo) lineage.Place { return lineage.PlaceAt(PositionOf(o), o.Runs) }
+func PlaceOf(o storage.ObjectInfo) lineage.CommitID { return lineage.CommitIDAt(PositionOf(o), o.Runs) }
 
 // Place is that of the copy's last commit.
-func (t Tip) Place() lineage.Place { return lineage.PlaceAt(t.Position, t.Runs) }
+func (t Tip) Place() lineage.CommitID { return lineage.CommitIDAt(t.Position, t.Runs) }
 
 // Copy is what the rules of package line need to know.
-func (t Tip) Copy() lineage.Copy {
-	c := lineage.Copy{Position: t.Position, Stamp: t.Stamp, Runs: lineage.ParseRuns(t.Runs, t.Position)}
+func (t Tip) Copy() lineage.Replica {
+	c := lineage.Replica{Position: t.Position, Stamp: t.Stamp, Sessions: lineage.ParseSessions(t.Runs, t.Position)}
 	if t.Entry != (id.Entry{}) {
 		c.Entry = t.Entry.String()
 	}
@@ -126,7 +126,7 @@ func (o *object) tip(ctx context.Context) (Tip, error) {
 // which keep their ids, Files, whose uploads are of this station, Stamp, Source, RequestID, Forget, Due,
 // and Position: 0 for a Part that another one follows. Errors: errs.OutOfSequence if the copy is
 // elsewhere; errs.Conflict for an open object; and those of storage.
-func (d *Dispatcher) Store(ctx context.Context, name id.Object, before lineage.Place, c storage.Commit) error {
+func (d *Dispatcher) Store(ctx context.Context, name id.Object, before lineage.CommitID, c storage.Commit) error {
 	return d.onSource(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
 		if o.isOpen() {
 			return nil, notACopy(name)

@@ -34,7 +34,7 @@ func TestCopiesAreTold(t *testing.T) {
 	})
 	begin := f.Follow()
 	stamp := hlc.Stamp{Time: 5, Station: "s2"}
-	err := s.Store(t.Context(), "a", lineage.Place{}, storage.Commit{
+	err := s.Store(t.Context(), "a", lineage.CommitID{}, storage.Commit{
 		Position: uint64(lineage.At(1, 2)), Stamp: stamp, Runs: "1:1:2", State: []storage.StateChange{{Key: "k", Value: []byte("1"), Stamp: stamp}},
 		Entries: []storage.Entry{{ID: id.Entry{Station: "s2", Boot: 1, Sequence: 1}, Level: storage.Info, Message: "copied"}},
 	})

@@ -33,7 +33,7 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		if err != nil {
 			return o.latest, err
 		}
-		joined = b.Force || b.Since >= max(o.live.info.Forgotten, b.Forgotten) && lineage.Joins(own, b.touched())
+		joined = b.Force || b.Since >= max(o.live.info.Forgotten, b.Forgotten) && lineage.CanMerge(own, b.touched())
 		tx := &transaction{o: o, entries: append(slices.Clone(b.Entries), b.Record(joined))}
 		if joined {
 			tx.apply(b.State, b.Files)
@@ -44,7 +44,7 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 	return joined, err
 }
 
-func (b *Branch) touched() (t lineage.Touched) {
+func (b *Branch) touched() (t lineage.ChangeSet) {
 	for i := range b.State {
 		t.Keys = append(t.Keys, b.State[i].Key)
 	}
@@ -56,12 +56,12 @@ func (b *Branch) touched() (t lineage.Touched) {
 }
 
 // touchedSince gives the keys and files that have changed since a stamp.
-func (o *object) touchedSince(ctx context.Context, since hlc.Time) (t lineage.Touched, err error) {
+func (o *object) touchedSince(ctx context.Context, since hlc.Time) (t lineage.ChangeSet, err error) {
 	files, err := o.fileTable(ctx)
 	if err != nil {
 		return t, err
 	}
-	return lineage.Touched{Keys: withoutJobs(o.live.state.since(since)), Files: files.since(since)}, nil
+	return lineage.ChangeSet{Keys: withoutJobs(o.live.state.since(since)), Files: files.since(since)}, nil
 }
 
 // withoutJobs leaves out the station's own keys, which never stand in the way of a join: both sides may have run the same jobs.

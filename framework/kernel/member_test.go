@@ -220,7 +220,7 @@ func TestBegin(t *testing.T) {
 			t.Errorf("the commit at %v is %+v", last, c)
 		}
 	}
-	if err := m.Store(t.Context(), "c", lineage.Place{Position: last}, storage.Commit{}); !errs.Is(err, errs.Conflict) {
+	if err := m.Store(t.Context(), "c", lineage.CommitID{Position: last}, storage.Commit{}); !errs.Is(err, errs.Conflict) {
 		t.Errorf("an open object takes another station's commit: %v", err)
 	}
 	if err := m.Reset(t.Context(), "c"); !errs.Is(err, errs.Conflict) {
@@ -318,7 +318,7 @@ func TestStore(t *testing.T) {
 	}
 	sent := home.commits()
 	store := func(before uint64, c storage.Commit) error {
-		return copied.Store(t.Context(), "c", lineage.PlaceAt(lineage.Position(before), sent[0].Runs), c)
+		return copied.Store(t.Context(), "c", lineage.CommitIDAt(lineage.Position(before), sent[0].Runs), c)
 	}
 	wantKind(t, store(sent[0].Position, sent[1]), errs.OutOfSequence)
 	if err := store(0, sent[0]); err != nil {

@@ -247,8 +247,8 @@ func (o *object) beginRun(c *storage.Commit) error {
 	if err != nil {
 		return err
 	}
-	next := lineage.NewRun(c.Stamp.Time.Wall(), tip.Place().Run, o.d.Chance())
-	c.Runs = lineage.FormatRuns(tip.Copy().Begin(next))
+	next := lineage.NewSessionID(c.Stamp.Time.Wall(), tip.Place().Session, o.d.Chance())
+	c.Runs = lineage.FormatSessions(tip.Copy().StartSession(next))
 	o.writing = run{c.Runs, now.boot, now.opened}
 	return nil
 }

@@ -38,7 +38,7 @@ func membership(ctx context.Context, c *Config) (*cluster.Identity, error) {
 		case c.Cluster.Join != "":
 			me, err = cluster.Join(ctx, folder, c.Station, c.Version, c.Cluster, c.Log)
 		case c.Cluster.Token != "":
-			me, err = cluster.Found(ctx, folder, c.Station, c.Cluster)
+			me, err = cluster.Bootstrap(ctx, folder, c.Station, c.Cluster)
 		}
 	}
 	if me == nil || err != nil {
@@ -112,7 +112,7 @@ func takePart(ctx context.Context, c *Config, me *cluster.Identity, plugins *plu
 		return nil, err
 	}
 	m := &c.member
-	m.founds = me.Founds()
+	m.founds = me.Bootstraps()
 	m.node, err = cluster.Start(ctx, cluster.Options{
 		Folder: folder, Identity: me, Settings: c.Cluster, Version: c.Version, Log: c.Log, Plugin: &store, Source: data.Version,
 	})
@@ -124,7 +124,7 @@ func takePart(ctx context.Context, c *Config, me *cluster.Identity, plugins *plu
 		run.Stop() // before the connections end: a leader has another station lead
 		m.node.Close()
 	})
-	if err := m.node.AwaitGreeting(ctx); err != nil {
+	if err := m.node.AwaitHeartbeat(ctx); err != nil {
 		leave()
 		return nil, err
 	}
@@ -134,10 +134,10 @@ func takePart(ctx context.Context, c *Config, me *cluster.Identity, plugins *plu
 // answerStations has other stations answered. It starts this one anew when it has got another place in the cluster, and
 // stops it if another machine runs with its key.
 func (h *Host) answerStations(ctx context.Context, api http.Handler) {
-	h.node.Answer(cluster.Answers{API: api, Invoke: h.Invoke, Versions: h.objects.VersionsBetween, Follow: h.objects.AwaitVersion, Report: h.report, Calls: h.dispatch.CallsOf, Questions: h.questions()})
+	h.node.Serve(cluster.Service{API: api, Invoke: h.Invoke, Versions: h.objects.VersionsBetween, Follow: h.objects.AwaitVersion, Report: h.report, Calls: h.dispatch.CallsOf, Handlers: h.questions()})
 	go func() {
 		select {
-		case <-h.node.Again():
+		case <-h.node.RestartNeeded():
 			h.anew(cmp.Or(h.node.Err(), errAnew))
 		case <-ctx.Done():
 		}
@@ -169,9 +169,9 @@ func (h *Host) Cluster(ctx context.Context) model.Cluster {
 // report is what other stations learn of this one.
 func (h *Host) report(ctx context.Context) cluster.Report {
 	l := h.machine.Load(ctx)
-	r := cluster.Report{URL: h.url, CPU: l.Processors, Own: l.Own, Memory: l.Memory, Objects: h.objects.Count()}
+	r := cluster.Report{URL: h.url, CPU: l.Processors, ProcessCPU: l.Own, Memory: l.Memory, Objects: h.objects.Count()}
 	if h.copies != nil {
-		r.Lags, r.Copying = map[id.Station]time.Duration{}, !h.copies.Copying().Done
+		r.Lags, r.Syncing = map[id.Station]time.Duration{}, !h.copies.SyncProgress().Done
 		for station, l := range h.copies.Lag() {
 			r.Lags[station] = l.Time
 		}
@@ -205,14 +205,14 @@ func (h *Host) Pass(w http.ResponseWriter, r *http.Request, to id.Station) error
 	if h.node == nil {
 		return errs.New(errs.NotFound, "no_such_station", "There is no station %q: this station is in no cluster.", to)
 	}
-	return h.node.Pass(w, r, to)
+	return h.node.ForwardHTTP(w, r, to)
 }
 
 // awaitOthers waits for a moment until all stations of the cluster run a version of an object, or
 // none does, which is version 0.
 func (h *Host) awaitOthers(ctx context.Context, object id.Object, version uint64) {
 	if h.node != nil {
-		h.node.AwaitOthers(ctx, object, version)
+		h.node.AwaitPeers(ctx, object, version)
 	}
 }
 
@@ -226,7 +226,7 @@ func errNoCluster() error {
 func (h *Host) Found(ctx context.Context, listen, advertise string) error {
 	s := h.settings
 	s.Listen, s.Advertise = cmp.Or(listen, s.Listen), cmp.Or(advertise, s.Advertise)
-	if _, err := cluster.Found(ctx, clusterFolder(h.data), h.station, s); err != nil {
+	if _, err := cluster.Bootstrap(ctx, clusterFolder(h.data), h.station, s); err != nil {
 		return err
 	}
 	h.anew(errAnew)

@@ -79,14 +79,14 @@ func askAll[Question, Answer any](ctx context.Context, h *Host, stations []id.St
 		if station == h.station {
 			return own(q), true
 		}
-		err := h.node.Ask(ctx, station, path, q, &answer)
+		err := h.node.Request(ctx, station, path, q, &answer)
 		return answer, err == nil
 	})
 }
 
 // questions are all that other stations ask this one.
-func (h *Host) questions() map[string]cluster.Question {
-	all := h.copies.Questions()
+func (h *Host) questions() map[string]cluster.Handler {
+	all := h.copies.Handlers()
 	all[firstPath] = cluster.Typed(func(_ context.Context, _ id.Station, q figuresQuestion) ([]id.Object, error) {
 		return h.firstObjects(q), nil
 	})

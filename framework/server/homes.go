@@ -45,8 +45,8 @@ func (h *Host) awaitCopy(ctx context.Context, object id.Object, station id.Stati
 	if _, known := h.node.Registry.Station(station); !known {
 		return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", station)
 	}
-	for first := (lineage.Place{}); ; {
-		l, _ := h.node.Registry.Line(object)
+	for first := (lineage.CommitID{}); ; {
+		l, _ := h.node.Registry.Ownership(object)
 		at := h.copies.Positions(ctx, object)
 		if first.Position == 0 {
 			first = at[l.Home]
@@ -63,9 +63,9 @@ func (h *Host) awaitCopy(ctx context.Context, object id.Object, station id.Stati
 }
 
 // missing says how many commits a copy lacks of the one of the home, at least.
-func missing(own, at lineage.Place) uint64 {
+func missing(own, at lineage.CommitID) uint64 {
 	n := at.Position.Number() - min(at.Position.Number(), own.Position.Number())
-	if own.Run != at.Run {
+	if own.Session != at.Session {
 		n = max(n, 1)
 	}
 	return n
@@ -76,7 +76,7 @@ func (h *Host) homeOf(ctx context.Context, object id.Object) model.Home {
 	if h.node == nil {
 		return model.Home{Station: h.station}
 	}
-	l, _ := h.node.Registry.Line(object)
+	l, _ := h.node.Registry.Ownership(object)
 	home, at := model.Home{Station: l.Home}, h.copies.Positions(ctx, object)
 	if l.Since > 0 {
 		home.Since = time.UnixMilli(l.Since)
@@ -130,7 +130,7 @@ func (h *Host) Drain(ctx context.Context, station id.Station, undo bool) error {
 // tellCopying tells a function how far this station is until it has all, and the log how long it took. Tell may be nil.
 func (h *Host) tellCopying(ctx context.Context, tell func(model.Copying)) {
 	for began := time.Now(); ; {
-		now := h.copies.Copying()
+		now := h.copies.SyncProgress()
 		if tell != nil && now.Objects > 0 {
 			tell(now)
 		}
@@ -150,11 +150,11 @@ func (h *Host) tellCopying(ctx context.Context, tell func(model.Copying)) {
 
 // Aside gives the changes that were set aside on the stations that answer, by their ids. There are
 // none on a station on its own.
-func (h *Host) Aside(ctx context.Context) []model.Aside { return h.copies.Aside(ctx) }
+func (h *Host) Aside(ctx context.Context) []model.Aside { return h.copies.Conflicts(ctx) }
 
 // AsideChange gives changes that were set aside, by their id, without those of the station's own keys.
 func (h *Host) AsideChange(ctx context.Context, name string) (model.AsideChange, error) {
-	c, err := h.copies.ShowAside(ctx, name)
+	c, err := h.copies.Conflict(ctx, name)
 	c.State = slices.DeleteFunc(c.State, func(s storage.StateChange) bool { return s.Key < jobs.End })
 	return c, err
 }
@@ -162,10 +162,10 @@ func (h *Host) AsideChange(ctx context.Context, name string) (model.AsideChange,
 // ApplyAside makes changes that were set aside, whatever the object has changed since, forgets them, and gives what
 // they were.
 func (h *Host) ApplyAside(ctx context.Context, name string) (model.Aside, error) {
-	return h.copies.ApplyAside(ctx, name)
+	return h.copies.ApplyConflict(ctx, name)
 }
 
 // DiscardAside deletes changes that were set aside, and gives what they were. Errors: errs.NotFound.
 func (h *Host) DiscardAside(ctx context.Context, name string) (model.Aside, error) {
-	return h.copies.DiscardAside(ctx, name)
+	return h.copies.DiscardConflict(ctx, name)
 }

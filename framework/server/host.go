@@ -48,9 +48,9 @@ type Host struct {
 	testing  chan struct{} // held while the tests of a script run
 	trying   chan struct{} // held while a call is tried
 
-	member                          // of its cluster
-	copies      *replication.Copies // of the data of objects; nil for a station on its own
-	copier      sync.WaitGroup      // until copies has ended
+	member                              // of its cluster
+	copies      *replication.Replicator // of the data of objects; nil for a station on its own
+	copier      sync.WaitGroup          // until copies has ended
 	stopCopying context.CancelFunc
 	data        string
 	settings    cluster.Settings
@@ -139,11 +139,11 @@ func (h *Host) Health() model.Health {
 		return health.Of(h.Plugins(), plugin.Health{OK: true})
 	}
 	is := health.Of(h.Plugins(), h.node.Health())
-	if h.node.Apart() { // it answers, but not as a station of the cluster
+	if h.node.Excluded() { // it answers, but not as a station of the cluster
 		is.Checks[2].Minor = false
 	}
 	copied := model.Check{Name: model.CheckCopies}
-	if c := h.copies.Copying(); !c.Done {
+	if c := h.copies.SyncProgress(); !c.Done {
 		copied.Problem = fmt.Sprintf("The station has copied %d of %d objects that have changed on the others.", c.Copied, c.Objects)
 		if len(c.Waits) > 0 {
 			copied.Problem += fmt.Sprintf(" It waits for %q to say what has changed there. If that lasts, compare their versions with \"station members\".", c.Waits)

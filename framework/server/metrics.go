@@ -40,7 +40,7 @@ func (h *Host) Metrics(ctx context.Context) ([]byte, error) {
 			p.Gauge("station_copy_lag_seconds", "How old the oldest change of this station's objects is that another station has not stored.", l.Time.Seconds(), "peer", peer)
 			p.Gauge("station_copy_queue_bytes", "Bytes that wait for another station to store them.", float64(l.Bytes), "peer", peer)
 			p.Counter("station_copy_catch_ups_total", "How often another station has asked for what it had missed.", float64(l.CatchUps), "peer", peer)
-			p.Gauge("station_copy_aside", "Changes of another station that are set aside here, see \"station aside\".", float64(l.Aside), "peer", peer)
+			p.Gauge("station_copy_aside", "Changes of another station that are set aside here, see \"station aside\".", float64(l.Conflicts), "peer", peer)
 		}
 	}
 	health.Measure(ctx, h.plugins.Reports(ctx), h.log, &p)

@@ -72,7 +72,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	}
 	if h.node != nil {
 		o.Others = h.node
-		o.Begin = func(ctx context.Context, object id.Object) error { return h.copies.Begin(ctx, object) }
+		o.Begin = func(ctx context.Context, object id.Object) error { return h.copies.StartEpoch(ctx, object) }
 		o.Committed = func(commits []storage.Commit) { h.copies.Committed(commits) }
 	}
 	h.dispatch = kernel.New(o)

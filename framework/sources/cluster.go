@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// History gives source versions between two numbers that other stations have, see framework/cluster.Answers.
+// History gives source versions between two numbers that other stations have, see framework/cluster.Service.
 type History func(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error)
 
 const (
@@ -31,11 +31,11 @@ func (o *Objects) catchUp(ctx context.Context, s registry.Source) error {
 	if o.Registry == nil {
 		return nil
 	}
-	if err := o.Registry.KeepHome(s.Object); err != nil {
+	if err := o.Registry.PersistHome(s.Object); err != nil {
 		return err
 	}
 	info, err := o.Dispatch.Info(ctx, s.Object)
-	for n := kernel.LifeOf(info.Incarnation); err == nil && n < s.Life; n++ {
+	for n := kernel.LifeOf(info.Incarnation); err == nil && n < s.Incarnation; n++ {
 		err = o.Dispatch.Delete(ctx, s.Object)
 	}
 	if err != nil {
@@ -144,7 +144,7 @@ func (o *Objects) followOne(ctx context.Context, s registry.Source) error {
 	if err := o.free(s.Object); err != nil {
 		return err
 	}
-	if now, _ := o.Registry.Source(s.Object); now.Life != s.Life || now.Version.Number != s.Version.Number || now.Removed != s.Removed {
+	if now, _ := o.Registry.Source(s.Object); now.Incarnation != s.Incarnation || now.Version.Number != s.Version.Number || now.Removed != s.Removed {
 		return nil // a newer one is on its way
 	}
 	info, err := o.Dispatch.Info(ctx, s.Object)
@@ -153,7 +153,7 @@ func (o *Objects) followOne(ctx context.Context, s registry.Source) error {
 		return err
 	case s.Removed:
 		return o.followRemoval(ctx, at, s)
-	case s.Deleted && kernel.LifeOf(info.Incarnation) < s.Life:
+	case s.Deleted && kernel.LifeOf(info.Incarnation) < s.Incarnation:
 		if err := o.removeStored(ctx, at); err != nil {
 			return err
 		}
@@ -236,5 +236,5 @@ func (o *Objects) share(ctx context.Context, at place) error {
 	if err != nil {
 		return err
 	}
-	return o.Registry.Adopt(ctx, registry.Source{Object: at.object, Path: at.path, Life: kernel.LifeOf(info.Incarnation), Version: registry.Version(v)})
+	return o.Registry.Adopt(ctx, registry.Source{Object: at.object, Path: at.path, Incarnation: kernel.LifeOf(info.Incarnation), Version: registry.Version(v)})
 }

@@ -347,8 +347,8 @@ func TestImportOfADeletedObjectIntoACluster(t *testing.T) {
 		if err != nil || done.Version != version {
 			t.Fatalf("%s imports %+v, %v, want version %d", b.station, done, err, version)
 		}
-		l, _ := b.Registry.Line("a")
-		if at := kernel.PositionOf(b.info("a")); l.Home != b.station || !l.Open() || at.Epoch() != l.Epoch || l.Born != l.Epoch {
+		l, _ := b.Registry.Ownership("a")
+		if at := kernel.PositionOf(b.info("a")); l.Home != b.station || !l.IsOpen() || at.Epoch() != l.Epoch || l.FirstEpoch != l.Epoch {
 			t.Errorf("the copy is at %v, and its line is %+v", at, l)
 		}
 		for _, b := range s {
@@ -374,7 +374,7 @@ func TestKilledAfterAnImportIntoACluster(t *testing.T) {
 	whole := s[1].export("a")
 	s[1].must(s[1].Delete(t.Context(), "a", ""))
 	s[0].expect("a", "not_found")
-	l, _ := s[1].Registry.Line("a")
+	l, _ := s[1].Registry.Ownership("a")
 	after := kernel.After(s[1].info("a"), 2, l.Epoch+1)
 	var archived bytes.Buffer
 	s[1].must(archive.WriteAfter(&archived, after))

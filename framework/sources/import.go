@@ -111,9 +111,9 @@ func (o *Objects) reserve(ctx context.Context, object id.Object) (after archive.
 	}
 	switch {
 	case known.Deleted:
-		l, _ := o.Registry.Line(object)
+		l, _ := o.Registry.Ownership(object)
 		info.Head = max(info.Head, known.Version.Number)
-		after = kernel.After(info, known.Life, l.Epoch+1)
+		after = kernel.After(info, known.Incarnation, l.Epoch+1)
 	case info.Sequence > 0:
 		after = kernel.After(info, kernel.LifeOf(info.Incarnation), 0)
 	}

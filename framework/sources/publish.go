@@ -51,7 +51,7 @@ func (o *Objects) save(ctx context.Context, p model.Publication, complete comple
 		if errors.Is(err, errBehind) && time.Since(began) < missedTime && sleep(ctx, followPause) {
 			continue
 		}
-		if err == nil || o.Registry == nil || p.IfMatch != "" || errs.From(err).CodeOf() != registry.OtherBase || ctx.Err() != nil {
+		if err == nil || o.Registry == nil || p.IfMatch != "" || errs.From(err).CodeOf() != registry.CodeStaleBase || ctx.Err() != nil {
 			return done, err
 		} // else another station was faster, and this text replaces its
 	}
@@ -107,7 +107,7 @@ func (o *Objects) publish(ctx context.Context, p model.Publication, complete com
 	if err != nil {
 		return model.Published{}, err
 	}
-	return model.Published{Version: done.Version.Number, Hash: done.Version.Hash, Minted: done.Minted}, nil
+	return model.Published{Version: done.Version.Number, Hash: done.Version.Hash, Minted: done.Created}, nil
 }
 
 // newest gives what is known of an object's newest version, which another station may have saved a moment ago.
@@ -206,7 +206,7 @@ func (o *Objects) mint(ctx context.Context, e registry.Edit) (registry.Published
 	if err != nil {
 		return registry.Published{}, err
 	}
-	head := registry.Source{Object: e.Object, Life: kernel.LifeOf(info.Incarnation), Version: registry.Version{Number: info.Head, Hash: info.Hash}}
+	head := registry.Source{Object: e.Object, Incarnation: kernel.LifeOf(info.Incarnation), Version: registry.Version{Number: info.Head, Hash: info.Hash}}
 	if info.Hash == e.Version.Hash {
 		if head.Version.Uses, err = o.headUses(ctx, e.Object); err != nil {
 			return registry.Published{}, err

@@ -18,7 +18,7 @@ func founded(t *testing.T) (*clustertest.Memory, *registry.Registry) {
 	t.Helper()
 	shared := clustertest.NewMemory()
 	r := open(t, shared, "s1")
-	if err := r.Found(t.Context(), registry.Station{ID: "s1", Key: []byte("a"), Format: registry.Format}, "token"); err != nil {
+	if err := r.Bootstrap(t.Context(), registry.Station{ID: "s1", Key: []byte("a"), Format: registry.Format}, "token"); err != nil {
 		t.Fatal(err)
 	}
 	return shared, r
@@ -65,7 +65,7 @@ func TestLaterKinds(t *testing.T) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "registry.json")
-	if err := registry.WriteCopy(file, r.Snapshot(), cluster.News{}); err != nil {
+	if err := registry.WriteCache(file, r.Snapshot(), cluster.News{}); err != nil {
 		t.Fatal(err)
 	}
 	again, err := registry.Open(registry.Options{
@@ -99,7 +99,7 @@ func TestDrainedStationsGetNothing(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if homes := r.Homes(); homes["s1"] != 3 {
+	if homes := r.HomeCounts(); homes["s1"] != 3 {
 		t.Errorf("the objects are at %v", homes)
 	}
 }
@@ -122,9 +122,9 @@ func TestReplace(t *testing.T) {
 		if err != nil || s.ID != "s2" {
 			t.Fatalf("%+v, %v", s, err)
 		}
-		seats[s.Seat] = true
+		seats[s.VoterID] = true
 	}
-	if s, known, _ := r.KeyOf([]byte("c")); !known || s.ID != "s2" || len(seats) != 2 || len(r.Stations()) != 2 {
+	if s, known, _ := r.StationByKey([]byte("c")); !known || s.ID != "s2" || len(seats) != 2 || len(r.Stations()) != 2 {
 		t.Errorf("the new station is %+v, and the stations are %+v", s, r.Stations())
 	}
 	if _, err := r.AddStation(t.Context(), registry.Station{Key: []byte("b")}, "s1"); !errs.Is(err, errs.Forbidden) {

@@ -37,7 +37,7 @@ const (
 // Station is a station of the cluster.
 type Station struct {
 	ID      id.Station `json:"id"`
-	Seat    string     `json:"seat"`              // as whom it votes, see cluster.Open.ID
+	VoterID string     `json:"seat"`              // as whom it votes, see cluster.Open.ID
 	Key     []byte     `json:"key"`               // its public key, ed25519
 	Address string     `json:"address"`           // HOST:PORT, looked up at each connection
 	Drained bool       `json:"drained,omitempty"` // it gives its objects to others, and gets none
@@ -60,19 +60,19 @@ type Registry struct {
 	writing sync.Mutex // held while the copy is written
 	written uint64     // the revision that it has
 
-	mu       sync.RWMutex
-	revision uint64
-	newer    chan struct{}           // closed at the next change
-	items    map[string]cluster.Item // all that there is, but for the texts of sources
-	stations map[id.Station]Station
-	token    string
-	format   int
-	lines    map[id.Object]lineage.Line // without a home for an object that was deleted
-	moved    map[id.Object]bool         // whose lines changed since somebody asked; see LinesChanged
-	wakeLine chan struct{}              // holds one while moved is not empty
-	sources  map[id.Object]Source       // without texts
-	fresh    map[id.Object]Source       // with texts, that nobody has taken; see Changed
-	wake     chan struct{}              // holds one while fresh is not empty
+	mu         sync.RWMutex
+	revision   uint64
+	newer      chan struct{}           // closed at the next change
+	items      map[string]cluster.Item // all that there is, but for the texts of sources
+	stations   map[id.Station]Station
+	token      string
+	format     int
+	ownerships map[id.Object]lineage.Ownership // without a home for an object that was deleted
+	moved      map[id.Object]bool              // whose lines changed since somebody asked; see OwnershipChanges
+	wakeMoved  chan struct{}                   // holds one while moved is not empty
+	sources    map[id.Object]Source            // without texts
+	fresh      map[id.Object]Source            // with texts, that nobody has taken; see Changed
+	wake       chan struct{}                   // holds one while fresh is not empty
 }
 
 // Options say with what a Registry works. All but the last two are required.
@@ -95,10 +95,10 @@ func Open(o Options) (*Registry, error) {
 	r := &Registry{
 		store: o.Store, station: o.Station, log: o.Log, file: o.File, active: o.Active, newer: make(chan struct{}), items: map[string]cluster.Item{},
 		stations: map[id.Station]Station{}, sources: map[id.Object]Source{}, fresh: map[id.Object]Source{}, wake: make(chan struct{}, 1),
-		lines: map[id.Object]lineage.Line{}, moved: map[id.Object]bool{}, wakeLine: make(chan struct{}, 1),
+		ownerships: map[id.Object]lineage.Ownership{}, moved: map[id.Object]bool{}, wakeMoved: make(chan struct{}, 1),
 		generation: o.Generation, restored: make(chan struct{}), version: o.Version,
 	}
-	n, err := readCopy(o.File)
+	n, err := readCache(o.File)
 	if err != nil {
 		return nil, err
 	}
@@ -111,16 +111,16 @@ func Open(o Options) (*Registry, error) {
 	return r, nil
 }
 
-// writeEvery is how long changes gather before the copy is written. What a crash takes of it
-// comes again; see KeepHome for what must not be missing.
-const writeEvery = time.Second
+// persistInterval is how long changes gather before the copy is written. What a crash takes of it
+// comes again; see PersistHome for what must not be missing.
+const persistInterval = time.Second
 
 // Run follows the store until ctx ends. It reads all of it first, since the copy has no texts.
 func (r *Registry) Run(ctx context.Context) {
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
-		r.keepCopy(ctx)
+		r.persistLoop(ctx)
 	}()
 	defer func() { <-written }()
 	r.restore(ctx)
@@ -162,7 +162,7 @@ func (r *Registry) merge(n cluster.News) {
 		wake(r.wake)
 	}
 	if len(r.moved) > 0 {
-		wake(r.wakeLine)
+		wake(r.wakeMoved)
 	}
 }
 
@@ -176,7 +176,7 @@ func wake(c chan struct{}) {
 // lacksText reports whether an item is a source that came from the copy, and now has its text.
 func (r *Registry) lacksText(key string, item cluster.Item) bool {
 	object, is := strings.CutPrefix(key, sourceKey)
-	return is && item.Revision == r.items[key].Revision && r.sources[id.Object(object)].copied
+	return is && item.Revision == r.items[key].Revision && r.sources[id.Object(object)].cached
 }
 
 func (r *Registry) put(key string, value json.RawMessage) error {
@@ -198,9 +198,9 @@ func (r *Registry) put(key string, value json.RawMessage) error {
 	case formatKey + "/":
 		return json.Unmarshal(value, &r.format)
 	case homeKey:
-		var l lineage.Line
+		var l lineage.Ownership
 		err := json.Unmarshal(value, &l)
-		r.lines[object] = l
+		r.ownerships[object] = l
 		r.moved[object] = true
 		return err
 	case sourceKey:
@@ -210,10 +210,10 @@ func (r *Registry) put(key string, value json.RawMessage) error {
 		}
 		s.Object = object
 		r.fresh[object] = s
-		s.copied = s.Version.Hash != "" && s.Version.Text == nil
+		s.cached = s.Version.Hash != "" && s.Version.Text == nil
 		s.Version.Text = nil
 		r.sources[object] = s
-		r.items[key] = cluster.Item{Revision: r.items[key].Revision, Value: text(s)}
+		r.items[key] = cluster.Item{Revision: r.items[key].Revision, Value: mustMarshal(s)}
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (r *Registry) change(ctx context.Context, c cluster.Change) (applied bool, 
 	if err != nil {
 		return false, err
 	}
-	return done.Applied, r.reach(ctx, done.Revision)
+	return done.Applied, r.awaitRevision(ctx, done.Revision)
 }
 
 // propose asks for a change until it is made. next adds to it what follows from this copy, and is called
@@ -234,7 +234,7 @@ func (r *Registry) propose(ctx context.Context, next func(cluster.Change) error)
 	if err := r.awaitRestored(ctx); err != nil {
 		return err
 	}
-	return attempt(ctx, func() (done bool, err error) {
+	return retry(ctx, func() (done bool, err error) {
 		c := cluster.Change{If: map[string]uint64{}, Put: map[string]json.RawMessage{}}
 		r.mu.RLock()
 		err = next(c)
@@ -249,9 +249,9 @@ func (r *Registry) propose(ctx context.Context, next func(cluster.Change) error)
 // maxAttempts is how often a change is tried. Others are rarely faster twice in a row.
 const maxAttempts = 100
 
-// attempt calls try until it is done or fails, with pauses that grow, so that stations which change the same do not
+// retry calls try until it is done or fails, with pauses that grow, so that stations which change the same do not
 // hold up each other. Errors: errs.Unavailable if it is not done in the end.
-func attempt(ctx context.Context, try func() (done bool, err error)) error {
+func retry(ctx context.Context, try func() (done bool, err error)) error {
 	for n := range maxAttempts {
 		if done, err := try(); done || err != nil {
 			return err
@@ -275,7 +275,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 
 // set adds a value to a change, which is not made if somebody else changes it first. nil ends it.
 func (r *Registry) set(c cluster.Change, key string, value any) {
-	c.If[key], c.Put[key] = r.items[key].Revision, text(value)
+	c.If[key], c.Put[key] = r.items[key].Revision, mustMarshal(value)
 }
 
 // Sync waits until the copy has all that was decided before. Errors: errs.Unavailable without a leader.
@@ -287,8 +287,8 @@ func (r *Registry) Sync(ctx context.Context) error {
 	return err
 }
 
-// reach waits until the copy has a revision.
-func (r *Registry) reach(ctx context.Context, revision uint64) error {
+// awaitRevision waits until the copy has a revision.
+func (r *Registry) awaitRevision(ctx context.Context, revision uint64) error {
 	for {
 		r.mu.RLock()
 		now, newer := r.revision, r.newer
@@ -311,7 +311,7 @@ func (r *Registry) Revision() uint64 {
 	return r.revision
 }
 
-func text(v any) json.RawMessage {
+func mustMarshal(v any) json.RawMessage {
 	b, err := json.Marshal(v)
 	if err != nil {
 		panic(err) // all types here have a text

@@ -22,10 +22,10 @@ import (
 const (
 	// lostEpochs is more than a store may have lost of an object's epochs.
 	lostEpochs = 1 << 10
-	// manyBytes is how many bytes of texts are put at once, about.
-	manyBytes = 1 << 20
-	// restoreTime is how long a change waits until the store is restored.
-	restoreTime = 5 * time.Second
+	// restoreBatchBytes is how many bytes of texts are put at once, about.
+	restoreBatchBytes = 1 << 20
+	// restoreTimeout is how long a change waits until the store is restored.
+	restoreTimeout = 5 * time.Second
 )
 
 func (r *Registry) isRestored() bool {
@@ -42,7 +42,7 @@ func (r *Registry) awaitRestored(ctx context.Context) error {
 	if r.isRestored() {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, restoreTime)
+	ctx, cancel := context.WithTimeout(ctx, restoreTimeout)
 	defer cancel()
 	select {
 	case <-r.restored:
@@ -67,7 +67,7 @@ func (r *Registry) restore(ctx context.Context) {
 }
 
 func (r *Registry) tryToRestore(ctx context.Context) error {
-	return attempt(ctx, func() (done bool, err error) {
+	return retry(ctx, func() (done bool, err error) {
 		now, err := r.readStore(ctx)
 		if err != nil {
 			return false, err
@@ -105,12 +105,12 @@ func (r *Registry) replace(now cluster.News) {
 	defer r.writing.Unlock()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for object := range r.lines {
+	for object := range r.ownerships {
 		r.moved[object] = true
 	}
 	clear(r.items)
 	clear(r.stations)
-	clear(r.lines)
+	clear(r.ownerships)
 	clear(r.sources)
 	r.revision, r.written = 0, 0 // those of the store may be lower
 	r.merge(now)
@@ -137,15 +137,15 @@ func (r *Registry) missing(ctx context.Context, stored map[string]cluster.Item) 
 		if strings.HasPrefix(key, sourceKey) {
 			continue
 		}
-		if l, ok := valueOf[lineage.Line](item); ok && strings.HasPrefix(key, homeKey) && l.Home != "" {
+		if l, ok := valueOf[lineage.Ownership](item); ok && strings.HasPrefix(key, homeKey) && l.Home != "" {
 			l.Epoch += lostEpochs
-			item.Value = text(l)
+			item.Value = mustMarshal(l)
 		}
 		if !bytes.Equal(item.Value, stored[key].Value) {
 			put(key, item.Value)
 		}
 	}
-	put(epochsKey, text(r.generation))
+	put(epochsKey, mustMarshal(r.generation))
 	return c, nil
 }
 
@@ -174,9 +174,9 @@ func (r *Registry) missingSources(ctx context.Context, all, stored map[string]cl
 			}
 			s.Version.Text = v.Text
 		}
-		value := text(s)
+		value := mustMarshal(s)
 		put(key, value)
-		if size += len(value); size > manyBytes {
+		if size += len(value); size > restoreBatchBytes {
 			return true, nil
 		}
 	}
@@ -186,7 +186,7 @@ func (r *Registry) missingSources(ctx context.Context, all, stored map[string]cl
 // sameSource compares sources without their texts, which the copy does not have.
 func sameSource(a, b Source) bool {
 	a.Version.Text, b.Version.Text = nil, nil
-	return bytes.Equal(text(a), text(b))
+	return bytes.Equal(mustMarshal(a), mustMarshal(b))
 }
 
 // valueOf reads an item; ok is false for one that is not there, or that a later build has written.

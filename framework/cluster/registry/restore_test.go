@@ -41,7 +41,7 @@ func TestRestore(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := options(t, behind, "s1")
-	if err := registry.WriteCopy(o.File, ahead.Snapshot(), cluster.News{}); err != nil {
+	if err := registry.WriteCache(o.File, ahead.Snapshot(), cluster.News{}); err != nil {
 		t.Fatal(err)
 	}
 	o.Generation = 7
@@ -68,8 +68,8 @@ func TestRestore(t *testing.T) {
 		if s, _ := r.Source("deleted"); !s.Deleted || r.Home("deleted") != "" || r.Home("lost as a whole") != "" || len(r.Stations()) != 2 {
 			t.Errorf("%+v is at %q, and there are %d stations", s, r.Home("deleted"), len(r.Stations()))
 		}
-		was, _ := ahead.Line("new")
-		if l, _ := r.Line("new"); l.Open() || l.Home != "s1" || l.Epoch != was.Epoch+1<<10 {
+		was, _ := ahead.Ownership("new")
+		if l, _ := r.Ownership("new"); l.IsOpen() || l.Home != "s1" || l.Epoch != was.Epoch+1<<10 {
 			t.Errorf("the line is %+v, and was %+v", l, was)
 		}
 	}
@@ -83,9 +83,9 @@ func TestRestore(t *testing.T) {
 		}
 	}
 
-	was, _ := recovered.Line("new")
+	was, _ := recovered.Ownership("new")
 	o.File = t.TempDir() + "/registry.json" // lost: it must not raise them again
-	if l, _ := openSynced(t, o).Line("new"); l.Epoch != was.Epoch {
+	if l, _ := openSynced(t, o).Ownership("new"); l.Epoch != was.Epoch {
 		t.Errorf("the epoch is %d after another start, and was %d", l.Epoch, was.Epoch)
 	}
 }
@@ -120,12 +120,12 @@ func TestRefusedChanges(t *testing.T) {
 		s := &refusing{Store: o.Store}
 		o.Store = s
 		r := openWith(t, o)
-		if err := r.Found(t.Context(), registry.Station{ID: "s1"}, "token"); !errs.Is(err, errs.Unavailable) || s.asked > 1000 {
+		if err := r.Bootstrap(t.Context(), registry.Station{ID: "s1"}, "token"); !errs.Is(err, errs.Unavailable) || s.asked > 1000 {
 			t.Errorf("after %d attempts: %v", s.asked, err)
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		if err := r.Found(ctx, registry.Station{ID: "s1"}, "token"); !errors.Is(err, context.DeadlineExceeded) {
+		if err := r.Bootstrap(ctx, registry.Station{ID: "s1"}, "token"); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("after its time: %v", err)
 		}
 	})

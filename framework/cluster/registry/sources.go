@@ -15,15 +15,15 @@ import (
 
 // Source is the newest source of an object or module.
 type Source struct {
-	Object  id.Object `json:"-"`
-	Path    string    `json:"path"`              // of its script, below the scripts folder
-	Life    uint64    `json:"life"`              // an object that is deleted and made again begins another one
-	Deleted bool      `json:"deleted,omitempty"` // Version has its number alone then, for the next life to go on from
-	Removed bool      `json:"removed,omitempty"` // its script was removed: it is out of service, and all that is stored of it stays
-	Version Version   `json:"version"`
-	Earlier uint64    `json:"earlier,omitempty"` // number of the last version that earlier lives of the object had
+	Object      id.Object `json:"-"`
+	Path        string    `json:"path"`              // of its script, below the scripts folder
+	Incarnation uint64    `json:"life"`              // an object that is deleted and made again begins another one
+	Deleted     bool      `json:"deleted,omitempty"` // Version has its number alone then, for the next life to go on from
+	Removed     bool      `json:"removed,omitempty"` // its script was removed: it is out of service, and all that is stored of it stays
+	Version     Version   `json:"version"`
+	Earlier     uint64    `json:"earlier,omitempty"` // number of the last version that earlier lives of the object had
 
-	copied bool // it came from the copy, without its text
+	cached bool // it came from the copy, without its text
 }
 
 // Version is storage.Version as the registry has it; each converts to the other.
@@ -48,27 +48,27 @@ type Edit struct {
 // Published is what became of an Edit.
 type Published struct {
 	Source
-	Minted bool // it is a new version; else the newest one had this text already
+	Created bool // it is a new version; else the newest one had this text already
 }
 
 // Publish makes an edit the newest version. Errors: those of Next; errs.Unavailable without a leader.
 func (r *Registry) Publish(ctx context.Context, e Edit) (done Published, err error) {
 	err = r.propose(ctx, func(c cluster.Change) (err error) {
 		head := r.sources[e.Object]
-		if done, err = Next(head, e); err != nil || !done.Minted && !head.Removed {
+		if done, err = Next(head, e); err != nil || !done.Created && !head.Removed {
 			return err
 		}
 		r.set(c, sourceKey+string(e.Object), done.Source)
-		if old := r.lines[e.Object]; old.Home == "" { // an object of a life that has just begun
-			c.Put[homeKey+string(e.Object)] = text(lineage.New(r.idlest(r.busy()), old))
+		if old := r.ownerships[e.Object]; old.Home == "" { // an object of a life that has just begun
+			c.Put[homeKey+string(e.Object)] = mustMarshal(lineage.New(r.leastLoaded(r.homeCounts()), old))
 		}
 		return nil
 	})
 	return done, err
 }
 
-// OtherBase is the code of the error for an edit that is based on an older version.
-const OtherBase = "other_base"
+// CodeStaleBase is the code of the error for an edit that is based on an older version.
+const CodeStaleBase = "other_base"
 
 // Next gives what follows from an edit where head is the newest source of its object, the zero
 // value if there is none. A text that is the newest already makes no version, whatever its base,
@@ -85,10 +85,10 @@ func Next(head Source, e Edit) (Published, error) {
 		}
 		return Published{Source: head}, nil
 	case e.Base < old.Number:
-		return Published{}, errs.New(errs.Conflict, OtherBase, "The change to %q is based on version %d, but the newest is %d; read that one and apply the change to it.", e.Object, e.Base, old.Number)
+		return Published{}, errs.New(errs.Conflict, CodeStaleBase, "The change to %q is based on version %d, but the newest is %d; read that one and apply the change to it.", e.Object, e.Base, old.Number)
 	}
 	v.Number = e.Base + 1
-	return Published{Minted: true, Source: Source{Object: e.Object, Path: e.Path, Life: max(head.Life, 1), Version: Version(v), Earlier: head.earlier()}}, nil
+	return Published{Created: true, Source: Source{Object: e.Object, Path: e.Path, Incarnation: max(head.Incarnation, 1), Version: Version(v), Earlier: head.earlier()}}, nil
 }
 
 // earlier gives the Earlier of the source that follows.
@@ -110,14 +110,14 @@ func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
 			}
 			s.Earlier = head.earlier()
 			r.set(c, sourceKey+string(s.Object), s)
-			l := r.lines[s.Object]
+			l := r.ownerships[s.Object]
 			switch {
 			case l.Home != "":
 			case head.Deleted: // it was imported in the place of that object
 				l = lineage.New(r.station, l)
-				l.Born = l.Epoch
+				l.FirstEpoch = l.Epoch
 			default:
-				l = lineage.Line{Home: r.station}
+				l = lineage.Ownership{Home: r.station}
 			}
 			r.set(c, homeKey+string(s.Object), l)
 		}
@@ -128,7 +128,7 @@ func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
 // IsAhead reports whether s is a later version than the newest one of the registry. That happens if the registry has
 // forgotten something, or if s was imported after its object was deleted.
 func (s Source) IsAhead(head Source) bool {
-	return s.Life == max(head.Life, 1) && s.Version.Number > head.Version.Number
+	return s.Incarnation == max(head.Incarnation, 1) && s.Version.Number > head.Version.Number
 }
 
 // Delete ends the life of an object whose newest version is number. Errors: errs.Conflict if it
@@ -140,10 +140,10 @@ func (r *Registry) Delete(ctx context.Context, object id.Object, number uint64) 
 		case head.Deleted:
 			return nil
 		case known && number != head.Version.Number:
-			return changed(object, head, number)
+			return checkHead(object, head, number)
 		}
-		r.set(c, sourceKey+string(object), Source{Path: head.Path, Life: max(head.Life, 1) + 1, Deleted: true, Version: Version{Number: number}})
-		c.Put[homeKey+string(object)] = text(lineage.Line{Epoch: r.lines[object].Epoch}) // for the next life to go on from
+		r.set(c, sourceKey+string(object), Source{Path: head.Path, Incarnation: max(head.Incarnation, 1) + 1, Deleted: true, Version: Version{Number: number}})
+		c.Put[homeKey+string(object)] = mustMarshal(lineage.Ownership{Epoch: r.ownerships[object].Epoch}) // for the next life to go on from
 		return nil
 	})
 }
@@ -157,7 +157,7 @@ func (r *Registry) Remove(ctx context.Context, object id.Object, v storage.Versi
 		case !known, head.Deleted, head.Removed:
 			return nil
 		case v.Number != head.Version.Number:
-			return changed(object, head, v.Number)
+			return checkHead(object, head, v.Number)
 		}
 		head.Removed, head.Version.Text = true, v.Text
 		r.set(c, sourceKey+string(object), head)
@@ -165,7 +165,7 @@ func (r *Registry) Remove(ctx context.Context, object id.Object, v storage.Versi
 	})
 }
 
-func changed(object id.Object, head Source, number uint64) error {
+func checkHead(object id.Object, head Source, number uint64) error {
 	return errs.New(errs.Conflict, "", "The object %q has changed: its newest version is %d, not %d. Look at it first.", object, head.Version.Number, number)
 }
 

@@ -19,8 +19,8 @@ func version(text string, uses ...storage.Use) storage.Version {
 // What follows from an edit, in each case that there is.
 func TestNext(t *testing.T) {
 	one, two := storage.Use{Module: "lib_m", Version: 1}, storage.Use{Module: "lib_m", Version: 2}
-	head := registry.Source{Life: 1, Version: registry.Version{Number: 3, Hash: version("a").Hash, Uses: []storage.Use{one}}}
-	deleted := registry.Source{Life: 2, Deleted: true, Version: registry.Version{Number: 3}}
+	head := registry.Source{Incarnation: 1, Version: registry.Version{Number: 3, Hash: version("a").Hash, Uses: []storage.Use{one}}}
+	deleted := registry.Source{Incarnation: 2, Deleted: true, Version: registry.Version{Number: 3}}
 	for name, c := range map[string]struct {
 		head   registry.Source
 		base   uint64
@@ -38,8 +38,8 @@ func TestNext(t *testing.T) {
 		"a version that the registry lost":  {head, 5, version("b"), 6, true},
 	} {
 		got, err := registry.Next(c.head, registry.Edit{Object: "o", Base: c.base, Version: c.v})
-		if got.Version.Number != c.number || got.Minted != c.minted || errs.Is(err, errs.Conflict) != (c.number == 0) {
-			t.Errorf("%s: version %d, minted %t, %v; want %d, %t", name, got.Version.Number, got.Minted, err, c.number, c.minted)
+		if got.Version.Number != c.number || got.Created != c.minted || errs.Is(err, errs.Conflict) != (c.number == 0) {
+			t.Errorf("%s: version %d, minted %t, %v; want %d, %t", name, got.Version.Number, got.Created, err, c.number, c.minted)
 		}
 	}
 }
@@ -79,14 +79,14 @@ func TestPublishAtOnce(t *testing.T) {
 func TestHomes(t *testing.T) {
 	shared := clustertest.NewMemory()
 	a := open(t, shared, "s1")
-	if err := a.Found(t.Context(), registry.Station{ID: "s1", Key: []byte("1")}, "token"); err != nil {
+	if err := a.Bootstrap(t.Context(), registry.Station{ID: "s1", Key: []byte("1")}, "token"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := a.AddStation(t.Context(), registry.Station{ID: "s2", Key: []byte("2")}, ""); err != nil {
 		t.Fatal(err)
 	}
 	for _, object := range []id.Object{"old1", "old2"} {
-		if err := a.Adopt(t.Context(), registry.Source{Object: object, Life: 1, Version: registry.Version{Number: 7, Hash: version("a").Hash}}); err != nil {
+		if err := a.Adopt(t.Context(), registry.Source{Object: object, Incarnation: 1, Version: registry.Version{Number: 7, Hash: version("a").Hash}}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -95,7 +95,7 @@ func TestHomes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if homes := a.Homes(); homes["s1"] != 3 || homes["s2"] != 3 || a.Home("old1") != "s1" {
+	if homes := a.HomeCounts(); homes["s1"] != 3 || homes["s2"] != 3 || a.Home("old1") != "s1" {
 		t.Errorf("the homes are %v", homes)
 	}
 	if err := a.Delete(t.Context(), "n1", 2); !errs.Is(err, errs.Conflict) {
@@ -112,7 +112,7 @@ func TestHomes(t *testing.T) {
 // TestForgottenSources: a registry that has forgotten versions and objects gets them from a station that has them.
 func TestForgottenSources(t *testing.T) {
 	source := func(object id.Object, number uint64, text string) registry.Source {
-		return registry.Source{Object: object, Life: 1, Version: registry.Version{Number: number, Hash: version(text).Hash}}
+		return registry.Source{Object: object, Incarnation: 1, Version: registry.Version{Number: number, Hash: version(text).Hash}}
 	}
 	before := open(t, clustertest.NewMemory(), "s1")
 	now := open(t, clustertest.NewMemory(), "s2")
@@ -130,7 +130,7 @@ func TestForgottenSources(t *testing.T) {
 		}
 	}
 	snapshot := before.Snapshot()
-	if got := registry.TakeMissing(snapshot, now.Snapshot()); fmt.Sprint(got) != "[gone older other]" {
+	if got := registry.ExtractMissing(snapshot, now.Snapshot()); fmt.Sprint(got) != "[gone older other]" {
 		t.Errorf("the registry has forgotten %v", got)
 	}
 	for object, want := range map[id.Object]registry.Source{"gone": source("gone", 1, "a"), "older": source("older", 2, "b"), "other": source("other", 2, "c"), "newer": source("newer", 2, "b")} {

@@ -59,14 +59,14 @@ func (r *Registry) Station(name id.Station) (Station, bool) {
 	return s, known
 }
 
-// KeyOf gives the station with a public key. Removed reports that it may not come back; then s has its ID alone.
-func (r *Registry) KeyOf(key []byte) (s Station, known, removed bool) {
+// StationByKey gives the station with a public key. Removed reports that it may not come back; then s has its ID alone.
+func (r *Registry) StationByKey(key []byte) (s Station, known, removed bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
-	return r.keyOf(key)
+	return r.stationByKey(key)
 }
 
-func (r *Registry) keyOf(key []byte) (s Station, known, removed bool) {
+func (r *Registry) stationByKey(key []byte) (s Station, known, removed bool) {
 	for _, s := range r.stations {
 		if bytes.Equal(s.Key, key) {
 			return s, true, false
@@ -84,8 +84,8 @@ func (r *Registry) Token() string {
 	return r.token
 }
 
-// Found brings in the first station and the token. It changes nothing if there are stations.
-func (r *Registry) Found(ctx context.Context, s Station, token string) error {
+// Bootstrap brings in the first station and the token. It changes nothing if there are stations.
+func (r *Registry) Bootstrap(ctx context.Context, s Station, token string) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		if r.items[tokenKey].Revision == 0 {
 			r.set(c, tokenKey, token)
@@ -100,9 +100,9 @@ func (r *Registry) Found(ctx context.Context, s Station, token string) error {
 // gets the id and the objects of that one, which may not come back. Errors: errs.NotFound for a station to replace that is
 // not there; errs.Forbidden for one that was removed; errs.Unavailable without a leader.
 func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station) (Station, error) {
-	wish := s.ID
+	requested := s.ID
 	err := r.propose(ctx, func(c cluster.Change) error {
-		old, known, removed := r.keyOf(s.Key)
+		old, known, removed := r.stationByKey(s.Key)
 		lost, there := r.stations[replace]
 		switch {
 		case r.token == "":
@@ -112,7 +112,7 @@ func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station
 		case known && (replace == "" || replace == old.ID): // it has not heard that it was let in
 			s.ID = old.ID
 		case replace == "":
-			s.ID = r.free(wish)
+			s.ID = r.unusedID(requested)
 		case !there:
 			return noSuchStation(replace)
 		default:
@@ -122,18 +122,18 @@ func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station
 			r.set(c, removedKey+hex.EncodeToString(lost.Key), replace)
 			s.ID = replace
 		}
-		s.Seat, s.Drained = NewSeat(s.ID), old.Drained
+		s.VoterID, s.Drained = NewVoterID(s.ID), old.Drained
 		r.set(c, stationKey+string(s.ID), s)
 		return nil
 	})
 	return s, err
 }
 
-// free gives an id that no station has: station2 if there is a station1. The caller holds r.mu.
-func (r *Registry) free(wish id.Station) id.Station {
-	busy := r.busy()
-	base := strings.TrimRight(string(wish), "0123456789")
-	for name, n := wish, 2; ; n++ {
+// unusedID gives an id that no station has: station2 if there is a station1. The caller holds r.mu.
+func (r *Registry) unusedID(requested id.Station) id.Station {
+	busy := r.homeCounts()
+	base := strings.TrimRight(string(requested), "0123456789")
+	for name, n := requested, 2; ; n++ {
 		if _, taken := r.stations[name]; !taken && busy[name] == 0 {
 			return name
 		}
@@ -141,8 +141,8 @@ func (r *Registry) free(wish id.Station) id.Station {
 	}
 }
 
-// NewSeat gives a name under which a station votes that it has never had.
-func NewSeat(station id.Station) string {
+// NewVoterID gives a name under which a station votes that it has never had.
+func NewVoterID(station id.Station) string {
 	return fmt.Sprintf("%s.%08x", station, rand.Uint32())
 }
 
@@ -179,23 +179,25 @@ func (r *Registry) edit(ctx context.Context, name id.Station, change func(*Stati
 		old, known := r.stations[name]
 		s := old
 		change(&s)
-		if known && string(text(s)) != string(text(old)) {
+		if known && string(mustMarshal(s)) != string(mustMarshal(old)) {
 			r.set(c, stationKey+string(name), s)
 		}
 		return nil
 	})
 }
 
-// takes reports whether a station gets new objects. The caller holds r.mu.
-func (r *Registry) takes(name id.Station) bool { return !r.stations[name].Drained && r.active(name) }
+// acceptsObjects reports whether a station gets new objects. The caller holds r.mu.
+func (r *Registry) acceptsObjects(name id.Station) bool {
+	return !r.stations[name].Drained && r.active(name)
+}
 
 func noSuchStation(name id.Station) error {
 	return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", name)
 }
 
-// Removed is the code of the error for a station that may not come back.
-const Removed = "station_removed"
+// CodeRemoved is the code of the error for a station that may not come back.
+const CodeRemoved = "station_removed"
 
 func errRemoved() error {
-	return errs.New(errs.Forbidden, Removed, "This station was removed from the cluster.")
+	return errs.New(errs.Forbidden, CodeRemoved, "This station was removed from the cluster.")
 }

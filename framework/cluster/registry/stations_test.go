@@ -46,37 +46,37 @@ func openWith(t *testing.T, o registry.Options) *registry.Registry {
 // Nobody joins before the first station is in the registry, and so nobody gets its id.
 func TestStationsGetIDsOfTheirOwn(t *testing.T) {
 	r := open(t, clustertest.NewMemory(), "station1")
-	join := func(key string, wish id.Station) (id.Station, error) {
-		s, err := r.AddStation(t.Context(), registry.Station{ID: wish, Key: []byte(key)}, "")
+	join := func(key string, requested id.Station) (id.Station, error) {
+		s, err := r.AddStation(t.Context(), registry.Station{ID: requested, Key: []byte(key)}, "")
 		return s.ID, err
 	}
 	if _, err := join("b", "station1"); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("a station joins before there is a first one: %v", err)
 	}
-	if err := r.Found(t.Context(), registry.Station{ID: "station1", Key: []byte("a")}, "token"); err != nil {
+	if err := r.Bootstrap(t.Context(), registry.Station{ID: "station1", Key: []byte("a")}, "token"); err != nil {
 		t.Fatal(err)
 	}
 	for _, c := range []struct {
-		key        string
-		wish, want id.Station
+		key             string
+		requested, want id.Station
 	}{{"b", "station1", "station2"}, {"c", "station1", "station3"}, {"b", "other", "station2"}, {"d", "west", "west"}, {"e", "west", "west2"}} {
-		if got, err := join(c.key, c.wish); got != c.want || err != nil {
-			t.Errorf("who wishes to be %s is %s, %v; want %s", c.wish, got, err, c.want)
+		if got, err := join(c.key, c.requested); got != c.want || err != nil {
+			t.Errorf("who wishes to be %s is %s, %v; want %s", c.requested, got, err, c.want)
 		}
 	}
 }
 
 // A station that is killed right after it got an object still knows who runs it.
-func TestKeepHome(t *testing.T) {
+func TestPersistHome(t *testing.T) {
 	o := options(t, clustertest.NewMemory(), "s1")
 	r := openWith(t, o)
-	if err := r.Found(t.Context(), registry.Station{ID: "s1", Key: []byte("1")}, "token"); err != nil {
+	if err := r.Bootstrap(t.Context(), registry.Station{ID: "s1", Key: []byte("1")}, "token"); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := r.Publish(t.Context(), registry.Edit{Object: "new", Version: version("a")}); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.KeepHome("new"); err != nil {
+	if err := r.PersistHome("new"); err != nil {
 		t.Fatal(err)
 	}
 	again, err := registry.Open(o)

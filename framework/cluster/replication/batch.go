@@ -10,7 +10,7 @@ import (
 // batch makes one question of what many objects ask at the same time: while one is under way, the
 // next one gathers.
 type batch[Q, A any] struct {
-	do func(ctx context.Context, questions map[id.Object]Q) (A, error)
+	do func(ctx context.Context, requests map[id.Object]Q) (A, error)
 
 	mu   sync.Mutex
 	next *round[Q, A] // gathers; nil if nobody asks
@@ -18,21 +18,21 @@ type batch[Q, A any] struct {
 }
 
 type round[Q, A any] struct {
-	questions map[id.Object]Q
-	done      chan struct{} // closed once there is an answer
-	answer    A
-	err       error
+	requests map[id.Object]Q
+	done     chan struct{} // closed once there is an answer
+	response A
+	err      error
 }
 
-// ask gives the answer to a question in which that of the object is. The ctx of the first one
+// request gives the answer to a question in which that of the object is. The ctx of the first one
 // that asks must outlive the others.
-func (b *batch[Q, A]) ask(ctx context.Context, object id.Object, question Q) (answer A, err error) {
+func (b *batch[Q, A]) request(ctx context.Context, object id.Object, request Q) (response A, err error) {
 	b.mu.Lock()
 	if b.next == nil {
-		b.next = &round[Q, A]{questions: map[id.Object]Q{}, done: make(chan struct{})}
+		b.next = &round[Q, A]{requests: map[id.Object]Q{}, done: make(chan struct{})}
 	}
 	r := b.next
-	r.questions[object] = question
+	r.requests[object] = request
 	if !b.busy {
 		b.busy = true
 		go b.run(context.WithoutCancel(ctx))
@@ -40,9 +40,9 @@ func (b *batch[Q, A]) ask(ctx context.Context, object id.Object, question Q) (an
 	b.mu.Unlock()
 	select {
 	case <-r.done:
-		return r.answer, r.err
+		return r.response, r.err
 	case <-ctx.Done():
-		return answer, context.Cause(ctx)
+		return response, context.Cause(ctx)
 	}
 }
 
@@ -55,7 +55,7 @@ func (b *batch[Q, A]) run(ctx context.Context) {
 		if r == nil {
 			return
 		}
-		r.answer, r.err = b.do(ctx, r.questions)
+		r.response, r.err = b.do(ctx, r.requests)
 		close(r.done)
 	}
 }

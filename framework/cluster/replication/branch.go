@@ -23,23 +23,23 @@ import (
 // Branch is what a copy had beside the object's line: a station went on writing while another one
 // had taken over from an earlier commit, or the home has forgotten commits that it had sent.
 type Branch struct {
-	Object  id.Object     `json:"object"`
-	Station id.Station    `json:"station"` // whose copy had it
-	Place   lineage.Place `json:"place"`   // of its last commit
+	Object  id.Object        `json:"object"`
+	Station id.Station       `json:"station"` // whose copy had it
+	Head    lineage.CommitID `json:"place"`   // of its last commit
 }
 
-// copy is what the rules need to know of the copy that had the branch.
-func (b Branch) copy(content *Content) lineage.Copy {
-	l := lineage.Copy{Position: b.Place.Position, Runs: lineage.ParseRuns(content.Runs, b.Place.Position)}
+// replica is what the rules need to know of the copy that had the branch.
+func (b Branch) replica(content *Content) lineage.Replica {
+	l := lineage.Replica{Position: b.Head.Position, Sessions: lineage.ParseSessions(content.Sessions, b.Head.Position)}
 	l.Stamp, l.Entry = content.last()
 	return l
 }
 
-// offered is a pending branch that a station offers to the home.
-type offered struct {
+// offerRequest is a pending branch that a station offers to the home.
+type offerRequest struct {
 	Branch
-	Life uint64 `json:"life"` // of the object
-	Runs string `json:"runs"` // of the copy
+	Incarnation uint64 `json:"life"` // of the object
+	Sessions    string `json:"runs"` // of the copy
 }
 
 // validate checks a branch that another station has named, because its name becomes part of a path.
@@ -51,40 +51,40 @@ func (b Branch) validate() error {
 
 // Name names a branch for ever, in the object's log and as a file.
 func (b Branch) Name() string {
-	p := b.Place.Position
+	p := b.Head.Position
 	name := fmt.Sprintf("%s.%s.%d-%d", b.Object, b.Station, p.Epoch(), p.Number())
-	if b.Place == lineage.PlaceAt(p, "") { // the commit has no run ID: it was written before the station was in a cluster
+	if b.Head == lineage.CommitIDAt(p, "") { // the commit has no run ID: it was written before the station was in a cluster
 		return name
 	}
-	return fmt.Sprintf("%s-%x", name, b.Place.Run)
+	return fmt.Sprintf("%s-%x", name, b.Head.Session)
 }
 
-// named is the form of a name. A station has no dots.
-var named = regexp.MustCompile(`^(.+)\.([^.]+)\.(\d+)-(\d+)(?:-([0-9a-f]+))?$`)
+// branchNamePattern is the form of a name. A station has no dots.
+var branchNamePattern = regexp.MustCompile(`^(.+)\.([^.]+)\.(\d+)-(\d+)(?:-([0-9a-f]+))?$`)
 
 // parseBranch reads the name of a branch.
 func parseBranch(name string) (b Branch, ok bool) {
-	parts := named.FindStringSubmatch(name)
+	parts := branchNamePattern.FindStringSubmatch(name)
 	if parts == nil {
 		return b, false
 	}
 	epoch, err1 := strconv.ParseUint(parts[3], 10, 24)
 	number, err2 := strconv.ParseUint(parts[4], 10, 40)
-	b = Branch{id.Object(parts[1]), id.Station(parts[2]), lineage.PlaceAt(lineage.At(epoch, number), "")}
+	b = Branch{id.Object(parts[1]), id.Station(parts[2]), lineage.CommitIDAt(lineage.At(epoch, number), "")}
 	if parts[5] == "" {
 		return b, err1 == nil && err2 == nil
 	}
 	run, err3 := strconv.ParseUint(parts[5], 16, 64)
-	b.Place.Run = run
+	b.Head.Session = run
 	return b, err1 == nil && err2 == nil && err3 == nil
 }
 
 // acceptBranch takes a branch that another station offers, and answers once it is joined or set aside.
 // The station keeps its copy until then, so a branch may be offered more than once.
-func (c *Copies) acceptBranch(ctx context.Context, from id.Station, o offered) (struct{}, error) {
+func (c *Replicator) acceptBranch(ctx context.Context, from id.Station, o offerRequest) (struct{}, error) {
 	b := o.Branch
-	if !c.look(b.Object).open {
-		return struct{}{}, errs.New(errs.Unavailable, notHome, "The station %q has not begun to run the object %q.", c.Station, b.Object)
+	if !c.objectState(b.Object).open {
+		return struct{}{}, errs.New(errs.Unavailable, codeNotHome, "The station %q has not begun to run the object %q.", c.Station, b.Object)
 	}
 	unlock, err := c.branches.lock(ctx, b.Object)
 	if err != nil {
@@ -95,12 +95,12 @@ func (c *Copies) acceptBranch(ctx context.Context, from id.Station, o offered) (
 	switch {
 	case err != nil:
 		return struct{}{}, err
-	case tip.Life != o.Life:
-		return struct{}{}, otherLife(b.Object)
-	case tip.Copy().Has(b.Place):
+	case tip.Life != o.Incarnation:
+		return struct{}{}, errOtherIncarnation(b.Object)
+	case tip.Copy().Contains(b.Head):
 		return struct{}{}, nil
 	}
-	r, _, err := c.recorded(ctx, b, o.Runs)
+	r, _, err := c.recorded(ctx, b, o.Sessions)
 	if r != nil || err != nil {
 		return struct{}{}, err
 	}
@@ -112,7 +112,7 @@ func (c *Copies) acceptBranch(ctx context.Context, from id.Station, o offered) (
 }
 
 // settlePending makes one attempt to settle a pending branch.
-func (c *Copies) settlePending(ctx context.Context, b Branch) error {
+func (c *Replicator) settlePending(ctx context.Context, b Branch) error {
 	unlock, err := c.branches.lock(ctx, b.Object)
 	if err != nil {
 		return err
@@ -121,8 +121,8 @@ func (c *Copies) settlePending(ctx context.Context, b Branch) error {
 	if !c.has(b, pendingFile) {
 		return nil
 	}
-	l, known := c.Registry.Line(b.Object)
-	if !known || b.Place.Position.Epoch() < l.Born { // the object was deleted
+	l, known := c.Registry.Ownership(b.Object)
+	if !known || b.Head.Position.Epoch() < l.FirstEpoch { // the object was deleted
 		return c.storeConflict(b)
 	}
 	replaced, err := c.checkReplaced(ctx, b)
@@ -134,7 +134,7 @@ func (c *Copies) settlePending(ctx context.Context, b Branch) error {
 
 // checkReplaced reports whether the replica has moved on without a pending branch. If the replica still contains the branch,
 // checkReplaced deletes the file: the branch may yet win, and pull saves it again if it does not.
-func (c *Copies) checkReplaced(ctx context.Context, b Branch) (bool, error) {
+func (c *Replicator) checkReplaced(ctx context.Context, b Branch) (bool, error) {
 	pulling := c.pulling.of(b.Object)
 	if !pulling.TryAcquire(1) {
 		return false, nil
@@ -144,44 +144,44 @@ func (c *Copies) checkReplaced(ctx context.Context, b Branch) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if tip.Copy().Has(b.Place) {
+	if tip.Copy().Contains(b.Head) {
 		return false, os.Remove(c.file(b, pendingFile))
 	}
 	return true, nil
 }
 
 // offer sends a pending branch to the object's home, which joins it or records a conflict. The file stays here.
-func (c *Copies) offer(ctx context.Context, home id.Station, b Branch, runs string) error {
+func (c *Replicator) offer(ctx context.Context, home id.Station, b Branch, sessions string) error {
 	tip, err := c.Dispatch.Tip(ctx, b.Object)
 	if err != nil {
 		return err
 	}
-	return c.Peers.Ask(ctx, home, offerPath, offered{Branch: b, Life: tip.Life, Runs: runs}, &struct{}{})
+	return c.Peers.Request(ctx, home, offerPath, offerRequest{Branch: b, Incarnation: tip.Life, Sessions: sessions}, &struct{}{})
 }
 
 // settle takes a pending branch one step further. The home joins it with the object if that is known to have changed none of the
 // same keys and files since they parted. Otherwise the branch is a conflict, and the object gets only its log entries. In both
 // cases a record in the object's log names the branch. Other stations offer the branch until that record reaches their replica.
 // The caller holds the branch lock.
-func (c *Copies) settle(ctx context.Context, b Branch) error {
+func (c *Replicator) settle(ctx context.Context, b Branch) error {
 	content, err := c.readSaved(b, pendingFile, nil)
 	if err != nil {
 		return err
 	}
-	l, _ := c.Registry.Line(b.Object)
-	if l.Home == c.Station && !c.look(b.Object).open { // the log may not have the record yet
+	l, _ := c.Registry.Ownership(b.Object)
+	if l.Home == c.Station && !c.objectState(b.Object).open { // the log may not have the record yet
 		return nil
 	}
-	r, before, err := c.recorded(ctx, b, content.Runs)
+	r, before, err := c.recorded(ctx, b, content.Sessions)
 	switch {
 	case err != nil:
 		return err
 	case r != nil:
 		return c.release(ctx, b, r, l.Home)
 	case l.Home != c.Station:
-		return c.offer(ctx, l.Home, b, content.Runs)
+		return c.offer(ctx, l.Home, b, content.Sessions)
 	}
-	joined, err := c.join(ctx, b, pendingFile, before, false)
+	joined, err := c.merge(ctx, b, pendingFile, before, false)
 	switch {
 	case err != nil:
 		return err
@@ -193,7 +193,7 @@ func (c *Copies) settle(ctx context.Context, b Branch) error {
 
 // release deletes a pending branch that a record in this station's replica covers, once the station has stored every conflict
 // that may hold its changes. If such a conflict was lost with a disk, the branch becomes a conflict in its place.
-func (c *Copies) release(ctx context.Context, b Branch, r *record, home id.Station) error {
+func (c *Replicator) release(ctx context.Context, b Branch, r *record, home id.Station) error {
 	for _, conflict := range r.conflicts {
 		switch {
 		case conflict == b:
@@ -209,7 +209,7 @@ func (c *Copies) release(ctx context.Context, b Branch, r *record, home id.Stati
 }
 
 // isLost reports whether the home and all active stations confirm that they have no file of a branch.
-func (c *Copies) isLost(ctx context.Context, b Branch, home id.Station) bool {
+func (c *Replicator) isLost(ctx context.Context, b Branch, home id.Station) bool {
 	inventories := c.survey(ctx)
 	for _, station := range append(c.Peers.Active(), home, c.Station) {
 		inv, responded := inventories[station]
@@ -220,10 +220,10 @@ func (c *Copies) isLost(ctx context.Context, b Branch, home id.Station) bool {
 	return true
 }
 
-// join makes a saved branch one commit of the object. Before is the record of a beginning of it that was
+// merge makes a saved branch one commit of the object. Before is the record of a beginning of it that was
 // stored already, or nil: if that one was set aside, so is the rest. Force is for a person who wants its
 // changes whatever the object has changed since; the log entries are there already then.
-func (c *Copies) join(ctx context.Context, b Branch, kind string, before *record, force bool) (joined bool, err error) {
+func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *record, force bool) (joined bool, err error) {
 	content, err := c.readSaved(b, kind, func(r io.Reader) (storage.Upload, error) { return c.Store.WriteFile(ctx, b.Object, r) })
 	defer func() {
 		if err != nil || !joined {
@@ -237,9 +237,9 @@ func (c *Copies) join(ctx context.Context, b Branch, kind string, before *record
 	if err != nil {
 		return false, err
 	}
-	branch := b.copy(&content)
-	shared := own.Copy().Common(branch)
-	r := record{Event: branchEvent, Branch: b.Name(), Station: b.Station, Runs: lineage.FormatRuns(branch.Since(shared)), Stamp: branch.Stamp, Entry: branch.Entry}
+	branch := b.replica(&content)
+	shared := own.Copy().CommonAncestor(branch)
+	r := record{Event: branchEvent, Branch: b.Name(), Station: b.Station, Sessions: lineage.FormatSessions(branch.SessionsSince(shared)), Stamp: branch.Stamp, Entry: branch.Entry}
 	r.Partial = shared.Position.Number() < content.Base
 	rest := content
 	if !force && shared.Position.Number() > content.Base { // the line has adopted the start of the branch since it was saved
@@ -256,12 +256,12 @@ func (c *Copies) join(ctx context.Context, b Branch, kind string, before *record
 	if force {
 		change.Entries = nil
 	}
-	aside := !force && (r.Partial || before != nil && !before.Joined)
+	aside := !force && (r.Partial || before != nil && !before.Merged)
 	if aside {
 		change.State, change.Files = nil, nil
 	}
 	change.Record = func(joined bool) storage.Entry {
-		r.Joined = joined && !aside
+		r.Merged = joined && !aside
 		return r.entry(force)
 	}
 	joined, err = c.Dispatch.Join(ctx, b.Object, change)
@@ -276,15 +276,15 @@ type record struct {
 	Event   string     `json:"event"`
 	Branch  string     `json:"branch"`
 	Station id.Station `json:"station"`
-	Joined  bool       `json:"joined"`
+	Merged  bool       `json:"joined"`
 	Keys    int        `json:"keys"`
 	Files   int        `json:"files"`
 	Entries int        `json:"entries"`
 
 	// How the branch came about and how far it went, for other copies that have it too, or more of it.
-	Runs  string   `json:"runs"`
-	Stamp hlc.Time `json:"stamp"`
-	Entry string   `json:"entry,omitempty"`
+	Sessions string   `json:"runs"`
+	Stamp    hlc.Time `json:"stamp"`
+	Entry    string   `json:"entry,omitempty"`
 
 	// Partial means that the line has lost commits that the branch was based on, so the record does not cover other branches.
 	Partial bool `json:"partial,omitempty"`
@@ -295,8 +295,8 @@ type record struct {
 }
 
 // covers reports whether the branch of a record, which is at a place, has all that another one has.
-func (r *record) covers(at, other lineage.Place) bool {
-	return lineage.Copy{Position: at.Position, Runs: lineage.ParseRuns(r.Runs, at.Position)}.Has(other)
+func (r *record) covers(at, other lineage.CommitID) bool {
+	return lineage.Replica{Position: at.Position, Sessions: lineage.ParseSessions(r.Sessions, at.Position)}.Contains(other)
 }
 
 // last gives the highest stamp of a branch and its last log entry.
@@ -329,7 +329,7 @@ func (r record) entry(applied bool) storage.Entry {
 	switch {
 	case applied:
 		e.Message = "changes that were set aside were applied"
-	case r.Joined:
+	case r.Merged:
 		e.Message = "changes that only one station had were joined"
 	default:
 		e.Level = storage.Warning
@@ -340,10 +340,10 @@ func (r record) entry(applied bool) storage.Entry {
 
 // recorded looks in the object's log for a branch. All is the record of one that has all of it, and some
 // that of the longest one that has a beginning of it; nil if there is none.
-func (c *Copies) recorded(ctx context.Context, b Branch, runs string) (all, some *record, err error) {
-	var longest lineage.Place // of some
-	var conflicts []Branch    // of the records so far, which come newest first
-	branch := lineage.Copy{Position: b.Place.Position, Runs: lineage.ParseRuns(runs, b.Place.Position)}
+func (c *Replicator) recorded(ctx context.Context, b Branch, sessions string) (all, some *record, err error) {
+	var longest lineage.CommitID // of some
+	var conflicts []Branch       // of the records so far, which come newest first
+	branch := lineage.Replica{Position: b.Head.Position, Sessions: lineage.ParseSessions(sessions, b.Head.Position)}
 	q := storage.LogsQuery{Object: b.Object, Fields: []storage.FieldFilter{{Name: "event", Value: branchEvent}}, Limit: storage.MaxPage}
 	for {
 		page, err := c.Store.Logs(ctx, q)
@@ -359,7 +359,7 @@ func (c *Copies) recorded(ctx context.Context, b Branch, runs string) (all, some
 			if !ok || has.Object != b.Object {
 				continue
 			}
-			if !r.Joined {
+			if !r.Merged {
 				conflicts = append(conflicts, has)
 			}
 			r.conflicts = conflicts
@@ -367,10 +367,10 @@ func (c *Copies) recorded(ctx context.Context, b Branch, runs string) (all, some
 			case has == b:
 				return r, nil, nil
 			case r.Partial:
-			case r.covers(has.Place, b.Place):
+			case r.covers(has.Head, b.Head):
 				all = r
-			case branch.Has(has.Place) && has.Place.Compare(longest) > 0:
-				some, longest = r, has.Place
+			case branch.Contains(has.Head) && has.Head.Compare(longest) > 0:
+				some, longest = r, has.Head
 			}
 		}
 		if q.Cursor = page.Next; q.Cursor == "" {

@@ -11,7 +11,7 @@ import (
 
 // TestLongNames: the longest ids of an object and of a cluster's station fit into the name of a file.
 func TestLongNames(t *testing.T) {
-	b := Branch{id.Object(strings.Repeat("o", id.MaxLength)), id.Station(strings.Repeat("s", 64)), lineage.Place{Position: math.MaxUint64, Run: math.MaxUint64}}
+	b := Branch{id.Object(strings.Repeat("o", id.MaxLength)), id.Station(strings.Repeat("s", 64)), lineage.CommitID{Position: math.MaxUint64, Session: math.MaxUint64}}
 	if n := len(b.Name() + pendingFile); n > 255 {
 		t.Errorf("the name has %d bytes", n)
 	}
@@ -20,8 +20,8 @@ func TestLongNames(t *testing.T) {
 	}
 }
 
-// TestNamesWithoutRun checks the names of branches that were written before the station was in a cluster.
-func TestNamesWithoutRun(t *testing.T) {
+// TestNamesWithoutSession checks the names of branches that were written before the station was in a cluster.
+func TestNamesWithoutSession(t *testing.T) {
 	for _, name := range []string{"visits.station1.3-120", "a.b.s-1.0-7"} {
 		if b, ok := parseBranch(name); !ok || b.Name() != name {
 			t.Errorf("%s is read as %+v, whose name is %s", name, b, b.Name())

@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// OwnAside returns the unresolved conflicts that this station has stored.
-func (c *Copies) OwnAside() (all []model.Aside) {
+// LocalConflicts returns the unresolved conflicts that this station has stored.
+func (c *Replicator) LocalConflicts() (all []model.Aside) {
 	for _, b := range c.inventory().Conflicts {
 		all = append(all, b.conflict(c.Station))
 	}
@@ -24,9 +24,9 @@ func (b Branch) conflict(at id.Station) model.Aside {
 	return model.Aside{ID: b.Name(), Object: b.Object, From: b.Station, At: at}
 }
 
-// Aside returns the unresolved conflicts of the cluster, sorted by ID. It consults the active stations, because this one may
+// Conflicts returns the unresolved conflicts of the cluster, sorted by ID. It consults the active stations, because this one may
 // be behind. c is nil on a station that is not in a cluster.
-func (c *Copies) Aside(ctx context.Context) (all []model.Aside) {
+func (c *Replicator) Conflicts(ctx context.Context) (all []model.Aside) {
 	for b, at := range c.unresolved(ctx) {
 		all = append(all, b.conflict(at))
 	}
@@ -35,7 +35,7 @@ func (c *Copies) Aside(ctx context.Context) (all []model.Aside) {
 }
 
 // unresolved maps each unresolved conflict to a station that has stored it, preferably the object's home.
-func (c *Copies) unresolved(ctx context.Context) map[Branch]id.Station {
+func (c *Replicator) unresolved(ctx context.Context) map[Branch]id.Station {
 	if c == nil {
 		return nil
 	}
@@ -43,7 +43,7 @@ func (c *Copies) unresolved(ctx context.Context) map[Branch]id.Station {
 	all := map[Branch]id.Station{}
 	for _, station := range slices.Sorted(maps.Keys(inventories)) {
 		for _, b := range inventories[station].Conflicts {
-			l, _ := c.Registry.Line(b.Object)
+			l, _ := c.Registry.Ownership(b.Object)
 			if all[b] == "" || station == l.Home {
 				all[b] = station
 			}
@@ -58,7 +58,7 @@ func (c *Copies) unresolved(ctx context.Context) map[Branch]id.Station {
 }
 
 // findConflict returns an unresolved conflict and a station that has stored it. Errors: errs.NotFound.
-func (c *Copies) findConflict(ctx context.Context, name string) (Branch, id.Station, error) {
+func (c *Replicator) findConflict(ctx context.Context, name string) (Branch, id.Station, error) {
 	b, _ := parseBranch(name)
 	at := c.unresolved(ctx)[b]
 	if at == "" || b.Name() != name {
@@ -71,8 +71,8 @@ func noSuchConflict(name string) error {
 	return errs.New(errs.NotFound, "no_such_change", "There is no conflict %q. It may have been applied or discarded already.", name)
 }
 
-// ShowAside returns the changes of a conflict. Errors: errs.NotFound; errs.Corrupt.
-func (c *Copies) ShowAside(ctx context.Context, name string) (model.AsideChange, error) {
+// Conflict returns the changes of a conflict. Errors: errs.NotFound; errs.Corrupt.
+func (c *Replicator) Conflict(ctx context.Context, name string) (model.AsideChange, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
 		return model.AsideChange{}, err
@@ -86,7 +86,7 @@ func (c *Copies) ShowAside(ctx context.Context, name string) (model.AsideChange,
 }
 
 // withConflict calls use with the object's branch lock held, once this station has stored the conflict.
-func (c *Copies) withConflict(ctx context.Context, b Branch, from id.Station, use func() error) error {
+func (c *Replicator) withConflict(ctx context.Context, b Branch, from id.Station, use func() error) error {
 	unlock, err := c.branches.lock(ctx, b.Object)
 	if err != nil {
 		return err
@@ -104,21 +104,21 @@ func (c *Copies) withConflict(ctx context.Context, b Branch, from id.Station, us
 	return use()
 }
 
-// ApplyAside has the object's home write the keys and files of a conflict over the current ones, and resolves the conflict.
+// ApplyConflict has the object's home write the keys and files of a conflict over the current ones, and resolves the conflict.
 // Errors: errs.NotFound; errs.Corrupt; and those of a change of the object.
-func (c *Copies) ApplyAside(ctx context.Context, name string) (model.Aside, error) {
+func (c *Replicator) ApplyConflict(ctx context.Context, name string) (model.Aside, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
 		return model.Aside{}, err
 	}
-	l, known := c.Registry.Line(b.Object)
+	l, known := c.Registry.Ownership(b.Object)
 	switch {
 	case !known:
 		err = errs.New(errs.NotFound, "not_found", "The object %q was deleted. Create it again, or discard the conflict.", b.Object)
 	case l.Home == c.Station:
 		_, err = c.applyConflict(ctx, c.Station, applyRequest{Branch: b, At: at})
 	default:
-		err = c.Peers.Ask(ctx, l.Home, applyPath, applyRequest{Branch: b, At: at}, &struct{}{})
+		err = c.Peers.Request(ctx, l.Home, applyPath, applyRequest{Branch: b, At: at}, &struct{}{})
 	}
 	return b.conflict(at), err
 }
@@ -130,10 +130,10 @@ type applyRequest struct {
 }
 
 // applyConflict runs on the object's home, so concurrent requests apply a conflict once.
-func (c *Copies) applyConflict(ctx context.Context, _ id.Station, r applyRequest) (struct{}, error) {
+func (c *Replicator) applyConflict(ctx context.Context, _ id.Station, r applyRequest) (struct{}, error) {
 	b := r.Branch
 	err := c.withConflict(ctx, b, r.At, func() error {
-		_, err := c.join(ctx, b, conflictFile, nil, true)
+		_, err := c.merge(ctx, b, conflictFile, nil, true)
 		if err != nil {
 			return err
 		}
@@ -145,8 +145,8 @@ func (c *Copies) applyConflict(ctx context.Context, _ id.Station, r applyRequest
 	return struct{}{}, err
 }
 
-// DiscardAside resolves a conflict without applying it. Errors: errs.NotFound.
-func (c *Copies) DiscardAside(ctx context.Context, name string) (model.Aside, error) {
+// DiscardConflict resolves a conflict without applying it. Errors: errs.NotFound.
+func (c *Replicator) DiscardConflict(ctx context.Context, name string) (model.Aside, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
 		return model.Aside{}, err
@@ -161,7 +161,7 @@ func (c *Copies) DiscardAside(ctx context.Context, name string) (model.Aside, er
 }
 
 // resolve calls markResolved with the object's branch lock held.
-func (c *Copies) resolve(ctx context.Context, b Branch) error {
+func (c *Replicator) resolve(ctx context.Context, b Branch) error {
 	unlock, err := c.branches.lock(ctx, b.Object)
 	if err != nil {
 		return err
@@ -171,14 +171,14 @@ func (c *Copies) resolve(ctx context.Context, b Branch) error {
 }
 
 // announceResolved sends a new tombstone to the active stations, so that it does not depend on one disk until their next sync.
-func (c *Copies) announceResolved(ctx context.Context, b Branch) {
-	ctx, cancel := context.WithTimeout(ctx, surveyTime)
+func (c *Replicator) announceResolved(ctx context.Context, b Branch) {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	inv := c.inventory()
 	inv.Resolved = []Branch{b}
-	inv.Places = c.placesOf(inv.Resolved)
+	inv.Heads = c.headsOf(inv.Resolved)
 	cluster.Gather(c.Peers.Active(), func(station id.Station) (struct{}, bool) {
-		err := c.Peers.Ask(ctx, station, resolvedPath, inv, &struct{}{})
+		err := c.Peers.Request(ctx, station, resolvedPath, inv, &struct{}{})
 		if err != nil {
 			c.Log.Debug("a station will learn of a resolved conflict at its next sync", "station", station, "error", err)
 		}

@@ -25,14 +25,14 @@ func makeConflict(n *network) string {
 			n.t.Error(err)
 		}
 	}, func() { n.set("notes", "same", "2") })
-	n.until("the home has a conflict", func() bool { return len(n.stations["s2"].OwnAside()) == 1 })
-	return n.stations["s2"].OwnAside()[0].ID
+	n.until("the home has a conflict", func() bool { return len(n.stations["s2"].LocalConflicts()) == 1 })
+	return n.stations["s2"].LocalConflicts()[0].ID
 }
 
 func (n *network) awaitConflicts(count int) {
 	n.t.Helper()
 	for _, s := range n.stations {
-		n.until(fmt.Sprintf("%s stores %d conflicts", s.name, count), func() bool { return len(s.OwnAside()) == count })
+		n.until(fmt.Sprintf("%s stores %d conflicts", s.name, count), func() bool { return len(s.LocalConflicts()) == count })
 	}
 }
 
@@ -46,7 +46,7 @@ func TestConflictIsReplicated(t *testing.T) {
 	late := n.join("s4")
 	n.awaitConflicts(1)
 	n.move("s3", "notes")
-	_, err := late.ApplyAside(t.Context(), conflict)
+	_, err := late.ApplyConflict(t.Context(), conflict)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -64,9 +64,9 @@ func TestResolvedConflictStaysResolved(t *testing.T) {
 			n.awaitConflicts(1)
 			away := n.stations["s3"]
 			away.cutOff(true)
-			resolve := n.stations["s1"].DiscardAside
+			resolve := n.stations["s1"].DiscardConflict
 			if action == "apply" {
-				resolve = n.stations["s1"].ApplyAside
+				resolve = n.stations["s1"].ApplyConflict
 			}
 			_, err := resolve(t.Context(), conflict)
 			if err != nil {
@@ -74,8 +74,8 @@ func TestResolvedConflictStaysResolved(t *testing.T) {
 			}
 			away.cutOff(false)
 			for _, s := range n.stations {
-				_, err := s.ApplyAside(t.Context(), conflict)
-				if !errs.Is(err, errs.NotFound) || len(s.Aside(t.Context())) > 0 {
+				_, err := s.ApplyConflict(t.Context(), conflict)
+				if !errs.Is(err, errs.NotFound) || len(s.Conflicts(t.Context())) > 0 {
 					t.Errorf("%s still offers the conflict: %v", s.name, err)
 				}
 			}
@@ -91,11 +91,11 @@ func TestAppliedConflictStaysUntilReplicated(t *testing.T) {
 	n.awaitConflicts(1)
 	n.equal("notes")
 	n.lose(func(_ id.Station, path string) bool { return path == replication.PartPath }) // the commit has a file, so it must be pulled
-	_, err := n.stations["s2"].ApplyAside(t.Context(), conflict)
+	_, err := n.stations["s2"].ApplyConflict(t.Context(), conflict)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(n.stations["s3"].OwnAside()) != 1 {
+	if len(n.stations["s3"].LocalConflicts()) != 1 {
 		t.Error("s3 deleted the conflict before it had the changes")
 	}
 	n.lose(nil)
@@ -140,11 +140,11 @@ func TestDamagedConflict(t *testing.T) {
 		t.Fatal(err)
 	}
 	other := n.stations["s2"]
-	_, err = other.ShowAside(t.Context(), conflict)
-	if err == nil || errs.Is(err, errs.NotFound) || len(other.OwnAside()) > 0 {
-		t.Errorf("s2 stores %v, and shows the conflict with the error %v", other.OwnAside(), err)
+	_, err = other.Conflict(t.Context(), conflict)
+	if err == nil || errs.Is(err, errs.NotFound) || len(other.LocalConflicts()) > 0 {
+		t.Errorf("s2 stores %v, and shows the conflict with the error %v", other.LocalConflicts(), err)
 	}
-	_, err = other.DiscardAside(t.Context(), conflict)
+	_, err = other.DiscardConflict(t.Context(), conflict)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // A station that has just been started is asked how far its copies are before it has listed them. It is waited for.
-func TestAskedBeforeListed(t *testing.T) {
+func TestRequestBeforeScan(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "counter")
 	n.set("counter", "n", "1")
@@ -29,10 +29,10 @@ func TestAskedBeforeListed(t *testing.T) {
 	})
 	asked := make(chan struct{}, 1)
 	n.mu.Lock()
-	s2.handlers = fresh.Questions()
-	for path, answer := range s2.handlers {
-		s2.handlers[path] = func(ctx context.Context, from id.Station, question []byte) (any, error) {
-			a, err := answer(ctx, from, question)
+	s2.handlers = fresh.Handlers()
+	for path, response := range s2.handlers {
+		s2.handlers[path] = func(ctx context.Context, from id.Station, request []byte) (any, error) {
+			a, err := response(ctx, from, request)
 			if path == "/copies/yield" {
 				select {
 				case asked <- struct{}{}:

@@ -62,7 +62,7 @@ func TestBranchThatForgot(t *testing.T) {
 		n.stations["s1"].makeTasks("notes")
 		n.stations["s1"].endTasks("notes")
 	}, func() { n.set("notes", "others", "2") })
-	n.until("the branch is set aside", func() bool { return len(n.stations["s2"].OwnAside()) == 1 })
+	n.until("the branch is set aside", func() bool { return len(n.stations["s2"].LocalConflicts()) == 1 })
 	if got := n.equal("notes"); !strings.Contains(got, "\nothers 2 ") || strings.Contains(got, "\nlast 1 ") {
 		t.Errorf("the copies are\n%.2000s", got)
 	}

@@ -101,7 +101,7 @@ type noScript struct{}
 func (noScript) NewVM(func()) (kernel.VM, error) { return nil, errors.New("there is no script") }
 
 type station struct {
-	*replication.Copies
+	*replication.Replicator
 	name id.Station
 	net  *network
 	*kernel.Dispatcher
@@ -143,13 +143,13 @@ func (n *network) join(name id.Station) *station {
 	}
 	s.Dispatcher = kernel.New(kernel.Options{
 		Station: name, Store: s.disk, Clock: hlc.NewClock(n.now, boot.High), Log: log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
-		Begin:     func(ctx context.Context, object id.Object) error { return s.Copies.Begin(ctx, object) },
-		Committed: func(c []storage.Commit) { s.Copies.Committed(c) },
+		Begin:     func(ctx context.Context, object id.Object) error { return s.Replicator.StartEpoch(ctx, object) },
+		Committed: func(c []storage.Commit) { s.Replicator.Committed(c) },
 	})
-	s.Copies = replication.New(replication.Options{
+	s.Replicator = replication.New(replication.Options{
 		Station: name, Folder: filepath.Join(n.t.TempDir(), "aside"), Registry: s.registry, Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,
 	})
-	s.handlers = s.Questions()
+	s.handlers = s.Handlers()
 	n.mu.Lock()
 	n.stations[name] = s
 	n.mu.Unlock()
@@ -169,7 +169,7 @@ func (n *network) join(name id.Station) *station {
 		}
 	})
 	me := registry.Station{ID: name, Key: []byte(name)}
-	if err := s.registry.Found(n.t.Context(), me, "token"); err != nil {
+	if err := s.registry.Bootstrap(n.t.Context(), me, "token"); err != nil {
 		n.t.Fatal(err)
 	}
 	if _, err := s.registry.AddStation(n.t.Context(), me, ""); err != nil {
@@ -203,15 +203,15 @@ func (s *station) Active() (all []id.Station) {
 	return slices.DeleteFunc(names, func(name id.Station) bool { return s.net.reach(s.name, name) == nil })
 }
 
-// Ask implements copies.Peers.
-func (s *station) Ask(ctx context.Context, to id.Station, path string, question, answer any) error {
+// Request implements copies.Peers.
+func (s *station) Request(ctx context.Context, to id.Station, path string, request, response any) error {
 	other := s.net.reach(s.name, to)
 	if other == nil {
 		return errs.New(errs.Unavailable, "home_down", "The station does not answer.")
 	}
-	b, raw := question.([]byte)
+	b, raw := request.([]byte)
 	if !raw {
-		b, _ = json.Marshal(question)
+		b, _ = json.Marshal(request)
 	}
 	s.net.thawed(to)
 	a, err := other.handlers[path](ctx, s.name, b)
@@ -221,14 +221,14 @@ func (s *station) Ask(ctx context.Context, to id.Station, path string, question,
 	if s.net.loses(s.name, path) {
 		return errs.New(errs.Unknown, "", "The answer is lost.")
 	}
-	if to, raw := answer.(*[]byte); raw {
+	if to, raw := response.(*[]byte); raw {
 		*to = a.([]byte)
 		return nil
 	}
 	if b, err = json.Marshal(a); err != nil {
 		return err
 	}
-	return json.Unmarshal(b, answer)
+	return json.Unmarshal(b, response)
 }
 
 // Fetch implements copies.Peers.
@@ -308,9 +308,9 @@ func (s *station) set(object id.Object, key, value string) error {
 }
 
 // occupy has an object run a call until end is called. It closes runs once that has begun.
-func (s *station) occupy(object id.Object, runs chan struct{}) (end func()) {
+func (s *station) occupy(object id.Object, sessions chan struct{}) (end func()) {
 	until := make(chan struct{})
-	s.Serve(object, kernel.Source{Version: 2, Program: long{runs, until}})
+	s.Serve(object, kernel.Source{Version: 2, Program: long{sessions, until}})
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -320,10 +320,10 @@ func (s *station) occupy(object id.Object, runs chan struct{}) (end func()) {
 }
 
 // long is a script that takes long to load.
-type long struct{ runs, until chan struct{} }
+type long struct{ sessions, until chan struct{} }
 
 func (l long) NewVM(func()) (kernel.VM, error) {
-	close(l.runs)
+	close(l.sessions)
 	<-l.until
 	return noScript{}.NewVM(nil)
 }
@@ -342,7 +342,7 @@ func (n *network) until(what string, ok func() bool) {
 	for end := time.Now().Add(testenv.Patience); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			for _, s := range n.stations {
-				n.t.Logf("%s: %+v %+v", s.name, s.Lag(), s.Copying())
+				n.t.Logf("%s: %+v %+v", s.name, s.Lag(), s.SyncProgress())
 			}
 			n.t.Fatalf("this did not happen: %s", what)
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// surveyTime is how long a station waits for the inventory of another one.
-const surveyTime = 5 * time.Second
+// surveyTimeout is how long a station waits for the inventory of another one.
+const surveyTimeout = 5 * time.Second
 
 // inventory lists the branch files of a station.
 type inventory struct {
@@ -26,11 +26,11 @@ type inventory struct {
 	Conflicts []Branch `json:"conflicts"` // not resolved on that station
 	Resolved  []Branch `json:"resolved"`
 
-	// Places are the positions of the station's replicas of the objects in Resolved. See mayResolve.
-	Places map[id.Object]lineage.Place `json:"places"`
+	// Heads are the positions of the station's replicas of the objects in Resolved. See mayResolve.
+	Heads map[id.Object]lineage.CommitID `json:"places"`
 }
 
-func (c *Copies) inventory() inventory {
+func (c *Replicator) inventory() inventory {
 	files := c.saved()
 	resolved := setOf(files[resolvedFile])
 	return inventory{
@@ -54,33 +54,33 @@ func (inv inventory) digest() string {
 	return hex.EncodeToString(sum[:])
 }
 
-func (c *Copies) placesOf(branches []Branch) map[id.Object]lineage.Place {
-	places := map[id.Object]lineage.Place{}
+func (c *Replicator) headsOf(branches []Branch) map[id.Object]lineage.CommitID {
+	slots := map[id.Object]lineage.CommitID{}
 	for _, b := range branches {
-		places[b.Object] = c.look(b.Object).at
+		slots[b.Object] = c.objectState(b.Object).at
 	}
-	return places
+	return slots
 }
 
 // serveInventory returns this station's inventory, or nil if it matches the caller's digest.
-func (c *Copies) serveInventory(_ context.Context, _ id.Station, digest string) (*inventory, error) {
+func (c *Replicator) serveInventory(_ context.Context, _ id.Station, digest string) (*inventory, error) {
 	inv := c.inventory()
 	if inv.digest() == digest {
 		return nil, nil
 	}
-	inv.Places = c.placesOf(inv.Resolved)
+	inv.Heads = c.headsOf(inv.Resolved)
 	return &inv, nil
 }
 
 // survey returns the inventories of this station and of the active stations that respond.
-func (c *Copies) survey(ctx context.Context) map[id.Station]inventory {
-	ctx, cancel := context.WithTimeout(ctx, surveyTime)
+func (c *Replicator) survey(ctx context.Context) map[id.Station]inventory {
+	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
 	own := c.inventory()
 	digest := own.digest()
 	all := cluster.Gather(c.Peers.Active(), func(station id.Station) (inventory, bool) {
 		var theirs *inventory
-		err := c.Peers.Ask(ctx, station, inventoryPath, digest, &theirs)
+		err := c.Peers.Request(ctx, station, inventoryPath, digest, &theirs)
 		if err != nil {
 			c.Log.Debug("a station did not list its conflicts", "station", station, "error", err)
 			return inventory{}, false
@@ -95,7 +95,7 @@ func (c *Copies) survey(ctx context.Context) map[id.Station]inventory {
 }
 
 // maintainBranches settles pending branches and syncs conflicts after each call of wakeBranches, until Run ends.
-func (c *Copies) maintainBranches() {
+func (c *Replicator) maintainBranches() {
 	damaged := map[model.Aside]bool{}
 	for {
 		select {
@@ -116,7 +116,7 @@ func (c *Copies) maintainBranches() {
 	}
 }
 
-func (c *Copies) wakeBranches() {
+func (c *Replicator) wakeBranches() {
 	select {
 	case c.branchWork <- struct{}{}:
 	default:
@@ -125,7 +125,7 @@ func (c *Copies) wakeBranches() {
 
 // syncConflicts copies the conflicts and tombstones that this station lacks from the active stations. It adds the files
 // that turn out to be damaged to the given set, and does not download them again.
-func (c *Copies) syncConflicts(ctx context.Context, damaged map[model.Aside]bool) error {
+func (c *Replicator) syncConflicts(ctx context.Context, damaged map[model.Aside]bool) error {
 	inventories := c.survey(ctx)
 	own := inventories[c.Station]
 	delete(inventories, c.Station)
@@ -149,19 +149,19 @@ func (c *Copies) syncConflicts(ctx context.Context, damaged map[model.Aside]bool
 	return errors.Join(failures...)
 }
 
-func (c *Copies) copyConflict(ctx context.Context, from id.Station, b Branch) error {
+func (c *Replicator) copyConflict(ctx context.Context, from id.Station, b Branch) error {
 	c.copyingConflict.Store(true)
 	defer c.copyingConflict.Store(false)
 	return c.withConflict(ctx, b, from, func() error { return nil })
 }
 
 // receiveTombstones handles the request of announceResolved.
-func (c *Copies) receiveTombstones(ctx context.Context, _ id.Station, theirs inventory) (struct{}, error) {
+func (c *Replicator) receiveTombstones(ctx context.Context, _ id.Station, theirs inventory) (struct{}, error) {
 	return struct{}{}, c.copyTombstones(ctx, theirs)
 }
 
 // copyTombstones resolves the conflicts that another station has resolved, as far as mayResolve allows.
-func (c *Copies) copyTombstones(ctx context.Context, theirs inventory) error {
+func (c *Replicator) copyTombstones(ctx context.Context, theirs inventory) error {
 	resolved := setOf(c.inventory().Resolved)
 	deadline := time.Now().Add(tick)
 	var failures []error
@@ -181,7 +181,7 @@ func (c *Copies) copyTombstones(ctx context.Context, theirs inventory) error {
 // mayResolve reports whether this station has stored everything that another station has of an object. A tombstone can arrive
 // before the commit that applied its conflict, and deleting the conflict then would leave the changes on the other disk alone.
 // The replica of a busy object is always a little behind, so mayResolve waits for it until the deadline.
-func (c *Copies) mayResolve(ctx context.Context, object id.Object, theirs inventory, deadline time.Time) (bool, error) {
+func (c *Replicator) mayResolve(ctx context.Context, object id.Object, theirs inventory, deadline time.Time) (bool, error) {
 	if slices.ContainsFunc(theirs.Pending, func(b Branch) bool { return b.Object == object }) {
 		return false, nil
 	}
@@ -190,19 +190,19 @@ func (c *Copies) mayResolve(ctx context.Context, object id.Object, theirs invent
 			return false, nil
 		}
 	}
-	place := theirs.Places[object]
+	place := theirs.Heads[object]
 	for place.Position > 0 {
 		tip, err := c.Dispatch.Tip(ctx, object)
 		if err != nil {
 			return false, err
 		}
-		if tip.Copy().Has(place) {
+		if tip.Copy().Contains(place) {
 			break
 		}
 		if time.Now().After(deadline) {
 			return false, nil
 		}
-		pause(ctx, gatherTime)
+		pause(ctx, batchInterval)
 	}
 	return true, nil
 }

@@ -14,52 +14,52 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// partBytes is about how much a part has at most, beside the bytes of files.
-const partBytes = 8 << 20
+// maxPartBytes is about how much a part has at most, beside the bytes of files.
+const maxPartBytes = 8 << 20
 
-// partQuestion asks for what a station's copy has and another one, which was there before, has not.
-type partQuestion struct {
+// partRequest asks for what a station's copy has and another one, which was there before, has not.
+type partRequest struct {
 	Object id.Object  `json:"object"`
 	Since  kernel.Tip `json:"since"`
 	Home   bool       `json:"home"` // the object's home asks, or the station itself; others need what the home has
 }
 
 // part answers a copy that catches up with this station, and a home that needs this one's copy.
-func (c *Copies) part(ctx context.Context, from id.Station, q partQuestion) (kernel.Part, error) {
+func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (kernel.Part, error) {
 	c.mu.Lock()
 	if queue := c.queues[from]; queue != nil {
 		queue.catchUps++
 	}
 	c.mu.Unlock()
-	if !c.look(q.Object).open && !q.Home {
-		return kernel.Part{}, errs.New(errs.Unavailable, notHome, "The station %q has not begun to run the object %q.", c.Station, q.Object)
+	if !c.objectState(q.Object).open && !q.Home {
+		return kernel.Part{}, errs.New(errs.Unavailable, codeNotHome, "The station %q has not begun to run the object %q.", c.Station, q.Object)
 	}
 	if q.Since.Position > 0 {
 		tip, err := c.Dispatch.Tip(ctx, q.Object)
-		if err != nil || !tip.Copy().Has(q.Since.Place()) {
+		if err != nil || !tip.Copy().Contains(q.Since.Place()) {
 			return kernel.Part{To: tip, Parted: true}, err
 		}
 	}
-	return c.Dispatch.Part(ctx, q.Object, q.Since, partBytes)
+	return c.Dispatch.Part(ctx, q.Object, q.Since, maxPartBytes)
 }
 
-// notHome is the code of the error of a station that has not begun to run an object.
-const notHome = "not_home"
+// codeNotHome is the code of the error of a station that has not begun to run an object.
+const codeNotHome = "not_home"
 
-// askPart asks a station for a part, this one too.
-func (c *Copies) askPart(ctx context.Context, from id.Station, object id.Object, since kernel.Tip) (p kernel.Part, err error) {
-	l, _ := c.Registry.Line(object)
-	q := partQuestion{object, since, l.Home == c.Station || from == c.Station}
+// requestPart asks a station for a part, this one too.
+func (c *Replicator) requestPart(ctx context.Context, from id.Station, object id.Object, since kernel.Tip) (p kernel.Part, err error) {
+	l, _ := c.Registry.Ownership(object)
+	q := partRequest{object, since, l.Home == c.Station || from == c.Station}
 	if from == c.Station {
 		return c.part(ctx, from, q)
 	}
-	return p, c.Peers.Ask(ctx, from, partPath, q, &p)
+	return p, c.Peers.Request(ctx, from, partPath, q, &p)
 }
 
 // pull brings a copy to where that of another station is, which has all that this one has. Epoch is
 // that of the home that needs it. If this replica has commits that the other one lacks, pull saves them as a branch first.
 // The caller has the lock for pulling.
-func (c *Copies) pull(ctx context.Context, object id.Object, from id.Station, epoch uint64) error {
+func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station, epoch uint64) error {
 	tip, err := c.tip(ctx, object)
 	if err != nil {
 		return err
@@ -73,14 +73,14 @@ func (c *Copies) pull(ctx context.Context, object id.Object, from id.Station, ep
 	replace := false // parts go to staged, not to the replica
 	for err == nil {
 		var p kernel.Part
-		if p, err = c.askPart(ctx, from, object, tip); err != nil {
+		if p, err = c.requestPart(ctx, from, object, tip); err != nil {
 			break
 		}
 		if p.Parted && p.To.Life != life {
-			return otherLife(object)
+			return errOtherIncarnation(object)
 		}
 		if p.Parted {
-			err = c.giveUp(ctx, object, from, tip, p.To)
+			err = c.saveDiverged(ctx, object, from, tip, p.To)
 			tip, replace, staged.includes = kernel.Tip{}, true, p.To.Place()
 			continue
 		}
@@ -95,7 +95,7 @@ func (c *Copies) pull(ctx context.Context, object id.Object, from id.Station, ep
 		commit := storage.Commit{Object: object, State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from}}
 		if !p.Large {
 			if p.To.Life != life {
-				return otherLife(object)
+				return errOtherIncarnation(object)
 			}
 			commit.Position, commit.Forget, commit.Runs, commit.Due = uint64(p.To.Position), p.Forgotten, p.To.Runs, p.To.Due
 			if commit.Files, err = c.fetchChanged(ctx, object, from, p.Files, commit.Stamp, replace); err != nil {
@@ -114,7 +114,7 @@ func (c *Copies) pull(ctx context.Context, object id.Object, from id.Station, ep
 			c.drop(ctx, commit)
 			break
 		}
-		c.count(&commit)
+		c.countSynced(&commit)
 		if !p.Large {
 			break
 		}
@@ -123,14 +123,14 @@ func (c *Copies) pull(ctx context.Context, object id.Object, from id.Station, ep
 	return err
 }
 
-// giveUp saves the commits of this replica that the one on another station lacks. If that station is the home, giveUp offers
+// saveDiverged saves the commits of this replica that the one on another station lacks. If that station is the home, saveDiverged offers
 // them to it. A station that is about to become the home settles them itself once the object is open.
-func (c *Copies) giveUp(ctx context.Context, object id.Object, from id.Station, own, other kernel.Tip) error {
+func (c *Replicator) saveDiverged(ctx context.Context, object id.Object, from id.Station, own, other kernel.Tip) error {
 	b, err := c.saveBranch(ctx, object, own, other)
 	if err != nil {
 		return err
 	}
-	l, _ := c.Registry.Line(object)
+	l, _ := c.Registry.Ownership(object)
 	if l.Home == from {
 		return c.offer(ctx, from, b, own.Runs)
 	}
@@ -140,13 +140,13 @@ func (c *Copies) giveUp(ctx context.Context, object id.Object, from id.Station, 
 	return nil
 }
 
-// otherLife is the error of copies of which one has not heard yet that the object was deleted.
-func otherLife(object id.Object) error {
+// errOtherIncarnation is the error of copies of which one has not heard yet that the object was deleted.
+func errOtherIncarnation(object id.Object) error {
 	return errs.New(errs.Unavailable, "other_life", "The object %q was deleted, and not all stations know that yet.", object)
 }
 
 // storePart stores a part, unless a later home has asked this station to stop.
-func (c *Copies) storePart(ctx context.Context, epoch uint64, before lineage.Place, commit storage.Commit) error {
+func (c *Replicator) storePart(ctx context.Context, epoch uint64, before lineage.CommitID, commit storage.Commit) error {
 	if lineage.Position(commit.Position) == before.Position && len(commit.State)+len(commit.Entries)+len(commit.Files) == 0 {
 		return nil
 	}
@@ -155,7 +155,7 @@ func (c *Copies) storePart(ctx context.Context, epoch uint64, before lineage.Pla
 		return err
 	}
 	defer unlock()
-	if epoch < c.look(commit.Object).yielded {
+	if epoch < c.objectState(commit.Object).yielded {
 		return c.moved(commit.Object)
 	}
 	return c.write(ctx, commit.Object, before, commit)
@@ -163,7 +163,7 @@ func (c *Copies) storePart(ctx context.Context, epoch uint64, before lineage.Pla
 
 // fetchChanged fetches the files of a station's copy that this one has not, and gives the changes
 // that make them equal. With replace, it fetches all files, because this replica is about to be emptied.
-func (c *Copies) fetchChanged(
+func (c *Replicator) fetchChanged(
 	ctx context.Context, object id.Object, from id.Station, table []storage.File, stamp hlc.Stamp, replace bool,
 ) (changes []storage.FileChange, err error) {
 	var all []storage.File
@@ -205,7 +205,7 @@ func (c *Copies) fetchChanged(
 }
 
 // fetch puts the bytes of a file aside for a commit.
-func (c *Copies) fetch(ctx context.Context, object id.Object, from id.Station, f storage.File) (upload string, err error) {
+func (c *Replicator) fetch(ctx context.Context, object id.Object, from id.Station, f storage.File) (upload string, err error) {
 	r, err := c.read(ctx, object, from, &f)
 	if err != nil {
 		return "", err
@@ -215,7 +215,7 @@ func (c *Copies) fetch(ctx context.Context, object id.Object, from id.Station, f
 }
 
 // read reads a file of a station's copy, this one's too.
-func (c *Copies) read(ctx context.Context, object id.Object, from id.Station, f *storage.File) (io.ReadCloser, error) {
+func (c *Replicator) read(ctx context.Context, object id.Object, from id.Station, f *storage.File) (io.ReadCloser, error) {
 	if from != c.Station {
 		return c.Peers.Fetch(ctx, from, object, f.Name, f.Hash)
 	}
@@ -227,8 +227,8 @@ func (c *Copies) read(ctx context.Context, object id.Object, from id.Station, f 
 }
 
 // drop removes the uploads of a commit that was not stored.
-func (c *Copies) drop(ctx context.Context, commit storage.Commit) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTime)
+func (c *Replicator) drop(ctx context.Context, commit storage.Commit) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
 	defer cancel()
 	for _, f := range commit.Files {
 		if f.Upload != "" {

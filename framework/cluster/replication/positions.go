@@ -9,18 +9,18 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// tell gives the item that tells a station the positions that have changed since it was told
+// positionsItem gives the item that tells a station the positions that have changed since it was told
 // last. Each is a commit that changes nothing and stands on itself. The caller holds c.mu, so the
 // item stands in the queue behind all commits up to these positions.
-func (c *Copies) tell(q *queue) item {
-	i := item{at: time.Now(), tells: c.changes, losses: q.losses}
-	if q.told == c.changes {
+func (c *Replicator) positionsItem(q *queue) item {
+	i := item{at: time.Now(), announces: c.changes, losses: q.losses}
+	if q.announced == c.changes {
 		return i
 	}
 	var commits []storage.Commit
 	for name, o := range c.objects {
-		if o.open && o.change > q.told {
-			commits = append(commits, storage.Commit{Object: name, Position: uint64(o.at.Position), Sequence: uint64(o.at.Position), Incarnation: o.at.Run})
+		if o.open && o.change > q.announced {
+			commits = append(commits, storage.Commit{Object: name, Position: uint64(o.at.Position), Sequence: uint64(o.at.Position), Incarnation: o.at.Session})
 		}
 	}
 	i.body = c.encode(commits)
@@ -29,11 +29,11 @@ func (c *Copies) tell(q *queue) item {
 
 // compare asks a station for the positions of all objects that it is the home of, once it has
 // become active: this station may have been started since, or may have just joined.
-func (c *Copies) compare(home id.Station) {
+func (c *Replicator) compare(home id.Station) {
 	ctx, cancel := context.WithTimeout(c.ctx, tick)
 	defer cancel()
-	var a homed
-	if err := c.Peers.Ask(ctx, home, positionsPath, struct{}{}, &a); err != nil {
+	var a positionsResponse
+	if err := c.Peers.Request(ctx, home, positionsPath, struct{}{}, &a); err != nil {
 		return // asked again in a second
 	}
 	c.mu.Lock()
@@ -46,17 +46,17 @@ func (c *Copies) compare(home id.Station) {
 	c.heard[home] = a.All
 }
 
-// homed answers compare.
-type homed struct {
-	At  map[id.Object]lineage.Place `json:"at"`
-	All bool                        `json:"all"` // the station has begun all epochs that it has to begin
+// positionsResponse answers compare.
+type positionsResponse struct {
+	At  map[id.Object]lineage.CommitID `json:"at"`
+	All bool                           `json:"all"` // the station has begun all epochs that it has to begin
 }
 
-func (c *Copies) positions(context.Context, id.Station, struct{}) (homed, error) {
-	lines := c.Registry.Lines()
+func (c *Replicator) positions(context.Context, id.Station, struct{}) (positionsResponse, error) {
+	lines := c.Registry.Ownerships()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	a := homed{At: map[id.Object]lineage.Place{}, All: true}
+	a := positionsResponse{At: map[id.Object]lineage.CommitID{}, All: true}
 	for name, l := range lines {
 		if l.Home != c.Station {
 			continue

@@ -9,28 +9,28 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Copying says how far this station's copies are with what the others had when it joined, or was started again.
-func (c *Copies) Copying() model.Copying {
+// SyncProgress says how far this station's copies are with what the others had when it joined, or was started again.
+func (c *Replicator) SyncProgress() model.Copying {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.joined
+	return c.syncProgress
 }
 
-// progress finds out whether the station is ready. The caller holds c.mu.
-func (c *Copies) progress(active []id.Station) {
-	c.joined.Waits = slices.DeleteFunc(slices.Clone(active), func(name id.Station) bool { return c.heard[name] })
-	c.compared = c.compared || time.Since(c.began) > restartTime && len(c.joined.Waits) == 0 // before, others may not be active yet
-	c.joined.Done = c.joined.Done || c.compared && c.joined.Copied == c.joined.Objects && !c.copyingConflict.Load()
+// updateProgress finds out whether the station is ready. The caller holds c.mu.
+func (c *Replicator) updateProgress(active []id.Station) {
+	c.syncProgress.Waits = slices.DeleteFunc(slices.Clone(active), func(name id.Station) bool { return c.heard[name] })
+	c.compared = c.compared || time.Since(c.startedAt) > restartTimeout && len(c.syncProgress.Waits) == 0 // before, others may not be active yet
+	c.syncProgress.Done = c.syncProgress.Done || c.compared && c.syncProgress.Copied == c.syncProgress.Objects && !c.copyingConflict.Load()
 }
 
-// count notes what an object has caught up on.
-func (c *Copies) count(commit *storage.Commit) {
+// countSynced notes what an object has caught up on.
+func (c *Replicator) countSynced(commit *storage.Commit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for i := range commit.State {
-		c.joined.Bytes += int64(len(commit.State[i].Value))
+		c.syncProgress.Bytes += int64(len(commit.State[i].Value))
 	}
 	for i := range commit.Files {
-		c.joined.Bytes += commit.Files[i].Size
+		c.syncProgress.Bytes += commit.Files[i].Size
 	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// pullsAtOnce is how many objects catch up at once.
-const pullsAtOnce = 8
+// maxConcurrentPulls is how many objects catch up at once.
+const maxConcurrentPulls = 8
 
 // pulls are the objects that have to catch up. Copies.mu guards it.
 type pulls struct {
@@ -32,7 +32,7 @@ type wanted struct {
 }
 
 // scheduleCatchUp has an object catch up with its home, which has told of an epoch. The caller holds c.mu.
-func (c *Copies) scheduleCatchUp(object id.Object, home id.Station, epoch uint64) {
+func (c *Replicator) scheduleCatchUp(object id.Object, home id.Station, epoch uint64) {
 	p := &c.pulls
 	if w := p.wanted[object]; w != nil {
 		w.again, w.epoch = true, max(w.epoch, epoch)
@@ -43,7 +43,7 @@ func (c *Copies) scheduleCatchUp(object id.Object, home id.Station, epoch uint64
 	p.behind[home]++
 	p.enqueue(object)
 	if w.first {
-		c.joined.Objects++
+		c.syncProgress.Objects++
 	}
 }
 
@@ -53,7 +53,7 @@ func (p *pulls) enqueue(object id.Object) {
 }
 
 // catchUp has the objects that are wanted catch up, one after the other, until Run ends.
-func (c *Copies) catchUp() {
+func (c *Replicator) catchUp() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for p := &c.pulls; ; {
@@ -74,7 +74,7 @@ func (c *Copies) catchUp() {
 
 // catchUpOne has an object catch up. What the home commits meanwhile is missing afterwards, so a busy home
 // would always be ahead: a second attempt gets that, and what is committed then waits in storeOne.
-func (c *Copies) catchUpOne(object id.Object) {
+func (c *Replicator) catchUpOne(object id.Object) {
 	wanted, err := c.catchUpWithHome(c.ctx, object)
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -87,14 +87,14 @@ func (c *Copies) catchUpOne(object id.Object) {
 		close(w.last)
 		w.last = nil
 	}
-	if l, _ := c.Registry.Line(object); err == nil && !wanted && w.epoch > l.Epoch { // else nobody would tell of it again
+	if l, _ := c.Registry.Ownership(object); err == nil && !wanted && w.epoch > l.Epoch { // else nobody would tell of it again
 		err = errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", w.epoch)
 	}
 	if err != nil {
 		c.Log.Debug("a copy has not caught up yet", "object", object, "error", err)
 		after := tick
-		if errs.From(err).Code == notHome { // it is about to begin
-			after = yieldTime
+		if errs.From(err).Code == codeNotHome { // it is about to begin
+			after = yieldTimeout
 		}
 		time.AfterFunc(after, func() {
 			c.mu.Lock()
@@ -105,7 +105,7 @@ func (c *Copies) catchUpOne(object id.Object) {
 	}
 	if w.first {
 		w.first = false
-		c.joined.Copied++
+		c.syncProgress.Copied++
 	}
 	if wanted && w.again {
 		c.pulls.enqueue(object)
@@ -117,13 +117,13 @@ func (c *Copies) catchUpOne(object id.Object) {
 
 // catchUpWithHome brings this station's copy of an object to where its home is. What the copy has beside the
 // line goes to the home first. Wanted is false if there is nobody to catch up with.
-func (c *Copies) catchUpWithHome(ctx context.Context, object id.Object) (wanted bool, err error) {
+func (c *Replicator) catchUpWithHome(ctx context.Context, object id.Object) (wanted bool, err error) {
 	unlock, err := c.pulling.lock(ctx, object)
 	if err != nil {
 		return true, err
 	}
 	defer unlock()
-	l, known := c.Registry.Line(object)
+	l, known := c.Registry.Ownership(object)
 	switch {
 	case !known && l.Epoch == 0:
 		return true, errs.New(errs.Unavailable, "", "The registry has not heard yet of the object %q.", object)
@@ -134,16 +134,16 @@ func (c *Copies) catchUpWithHome(ctx context.Context, object id.Object) (wanted 
 	switch {
 	case err != nil:
 		return true, err
-	case c.look(object).open: // it may still write
+	case c.objectState(object).open: // it may still write
 		return true, errs.New(errs.Unavailable, "", "The object %q has not stopped here yet.", object)
-	case tip.Position.Epoch() > l.Begun:
+	case tip.Position.Epoch() > l.StartedEpoch:
 		return true, errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", tip.Position.Epoch())
 	}
 	return true, c.pull(ctx, object, l.Home, l.Epoch)
 }
 
 // tip asks storage how far a copy is, and remembers that.
-func (c *Copies) tip(ctx context.Context, object id.Object) (kernel.Tip, error) {
+func (c *Replicator) tip(ctx context.Context, object id.Object) (kernel.Tip, error) {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
 		return kernel.Tip{}, err
@@ -161,7 +161,7 @@ func (c *Copies) tip(ctx context.Context, object id.Object) (kernel.Tip, error) 
 }
 
 // reset empties a copy that goes on from another one. The caller has the lock for pulling.
-func (c *Copies) reset(ctx context.Context, object id.Object) error {
+func (c *Replicator) reset(ctx context.Context, object id.Object) error {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
 		return err
@@ -171,12 +171,12 @@ func (c *Copies) reset(ctx context.Context, object id.Object) error {
 }
 
 // resetLocked is reset for a caller that also holds the writing lock.
-func (c *Copies) resetLocked(ctx context.Context, object id.Object) error {
+func (c *Replicator) resetLocked(ctx context.Context, object id.Object) error {
 	if err := c.Dispatch.Reset(ctx, object); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.object(object).at = lineage.Place{}
+	c.object(object).at = lineage.CommitID{}
 	return nil
 }

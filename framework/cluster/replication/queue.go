@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	// queueBytes is the most that waits for one station. It catches up on what comes beyond that.
-	queueBytes = 16 << 20
+	// maxQueueBytes is the most that waits for one station. It catches up on what comes beyond that.
+	maxQueueBytes = 16 << 20
 	// itemBytes is what an item takes in memory beside its body.
 	itemBytes = 64
-	// requestBytes is how much a request carries, unless one item has more.
-	requestBytes = 4 << 20
-	// gatherTime is the least time from one request to the next, unless much waits. It is what a
+	// maxRequestBytes is how much a request carries, unless one item has more.
+	maxRequestBytes = 4 << 20
+	// batchInterval is the least time from one request to the next, unless much waits. It is what a
 	// crash of the home may cost, and keeps the home from sending a request for each commit.
-	gatherTime = 20 * time.Millisecond
+	batchInterval = 20 * time.Millisecond
 )
 
 // queue has what another station has not stored yet. Copies.mu guards it.
@@ -29,30 +29,30 @@ type queue struct {
 	wake   chan struct{} // holds one while there are items; closed when the station is removed
 	active bool          // the station answers; else it catches up later
 
-	items []item // those on their way are not among them
-	bytes int    // of all items, also of those on their way
-	away  time.Time
+	items         []item // those on their way are not among them
+	bytes         int    // of all items, also of those on their way
+	inFlightSince time.Time
 
-	told    uint64    // the station knows the positions of all objects up to this Copies.change
-	telling bool      // an item with positions is in the queue or on its way
-	lacks   time.Time // when the station began to lack something that is not in the queue; zero if it lacks nothing
-	losses  uint64    // counts what was not put into the queue, or did not arrive
+	announced   uint64    // the station knows the positions of all objects up to this Copies.change
+	announcing  bool      // an item with positions is in the queue or on its way
+	behindSince time.Time // when the station began to lack something that is not in the queue; zero if it lacks nothing
+	losses      uint64    // counts what was not put into the queue, or did not arrive
 
 	catchUps uint64 // parts that the station has asked for
 }
 
 // item is some commits as they travel, the same bytes in all queues.
 type item struct {
-	body  []byte
-	at    time.Time // of the first commit
-	tells uint64    // not 0 for positions: up to this Copies.change
+	body      []byte
+	at        time.Time // of the first commit
+	announces uint64    // not 0 for positions: up to this Copies.change
 
 	losses uint64 // of the queue when the positions were read
 }
 
 // Committed sends commits of objects that this station is the home of, in their order. It never
 // waits.
-func (c *Copies) Committed(commits []storage.Commit) {
+func (c *Replicator) Committed(commits []storage.Commit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	sent := slices.Clone(commits)
@@ -60,25 +60,25 @@ func (c *Copies) Committed(commits []storage.Commit) {
 		commit := &sent[i]
 		o := c.object(commit.Object)
 		before := o.at
-		after := lineage.Place{Position: lineage.Position(commit.Position), Run: before.Run}
-		if commit.Runs == o.runs {
+		after := lineage.CommitID{Position: lineage.Position(commit.Position), Session: before.Session}
+		if commit.Runs == o.sessions {
 			commit.Runs = "" // the copies have them
 		} else {
-			o.runs, after = commit.Runs, lineage.PlaceAt(after.Position, commit.Runs)
+			o.sessions, after = commit.Runs, lineage.CommitIDAt(after.Position, commit.Runs)
 		}
 		if at := after.Position; at.Number() != max(before.Position.Number(), 1)+1 {
-			before = lineage.Place{Position: at - 1, Run: after.Run} // storage has one between of which it did not say so; copies catch up on it
+			before = lineage.CommitID{Position: at - 1, Session: after.Session} // storage has one between of which it did not say so; copies catch up on it
 		}
 		c.changes++
 		o.at, o.change = after, c.changes
-		commit.Sequence, commit.Incarnation, commit.RequestID = uint64(before.Position), before.Run, "" // see follow
+		commit.Sequence, commit.Incarnation, commit.RequestID = uint64(before.Position), before.Session, "" // see follow
 	}
 	c.enqueue(item{at: time.Now(), body: c.encode(sent)})
 }
 
 // encode gives commits as they travel: in the place of their sequences, which are each station's own,
 // and incarnations stand the places of the commits before them.
-func (c *Copies) encode(commits []storage.Commit) []byte {
+func (c *Replicator) encode(commits []storage.Commit) []byte {
 	b, err := kernelside.EncodeCommits(commits)
 	if err != nil {
 		c.Log.Error("commits cannot be sent to other stations, which catch up instead", "error", err)
@@ -87,9 +87,9 @@ func (c *Copies) encode(commits []storage.Commit) []byte {
 }
 
 // enqueue puts an item into all queues. The caller holds c.mu.
-func (c *Copies) enqueue(i item) {
+func (c *Replicator) enqueue(i item) {
 	for _, q := range c.queues {
-		if !q.active || q.bytes > 0 && q.bytes+len(i.body)+itemBytes > queueBytes {
+		if !q.active || q.bytes > 0 && q.bytes+len(i.body)+itemBytes > maxQueueBytes {
 			q.lose(i.at)
 			continue
 		}
@@ -109,8 +109,8 @@ func (q *queue) put(i item) {
 // lose notes that the station has to catch up on something of that time.
 func (q *queue) lose(at time.Time) {
 	q.losses++
-	if q.lacks.IsZero() || at.Before(q.lacks) {
-		q.lacks = at
+	if q.behindSince.IsZero() || at.Before(q.behindSince) {
+		q.behindSince = at
 	}
 }
 
@@ -120,12 +120,12 @@ func (q *queue) clear() {
 		q.lose(i.at)
 		q.bytes -= len(i.body) + itemBytes
 	}
-	q.items, q.telling = nil, false
+	q.items, q.announcing = nil, false
 }
 
 // updateQueues has a queue for each other station of the cluster, and tells those that answer how far this
 // station's objects are.
-func (c *Copies) updateQueues() {
+func (c *Replicator) updateQueues() {
 	active, members := c.Peers.Active(), map[id.Station]bool{}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -146,19 +146,19 @@ func (c *Copies) updateQueues() {
 			close(q.wake)
 			continue
 		}
-		if q.active && !q.telling {
-			q.put(c.tell(q))
-			q.telling = true
+		if q.active && !q.announcing {
+			q.put(c.positionsItem(q))
+			q.announcing = true
 		}
 		if q.active && !c.heard[name] {
 			c.tasks.Go(func() { c.compare(name) })
 		}
 	}
-	c.progress(active)
+	c.updateProgress(active)
 }
 
 // Flush waits until the stations that answer have all commits that were made so far, or ctx ends.
-func (c *Copies) Flush(ctx context.Context) {
+func (c *Replicator) Flush(ctx context.Context) {
 	waiting := func() bool {
 		c.mu.Lock()
 		defer c.mu.Unlock()
@@ -170,12 +170,12 @@ func (c *Copies) Flush(ctx context.Context) {
 		return false
 	}
 	for waiting() && ctx.Err() == nil {
-		pause(ctx, gatherTime)
+		pause(ctx, batchInterval)
 	}
 }
 
 // send sends what is in the queue, one request at a time.
-func (c *Copies) send(q *queue) {
+func (c *Replicator) send(q *queue) {
 	for {
 		select {
 		case <-c.ctx.Done():
@@ -186,16 +186,16 @@ func (c *Copies) send(q *queue) {
 			}
 		}
 		for {
-			began := time.Now()
+			start := time.Now()
 			items, more := c.dequeue(q)
 			if len(items) == 0 {
 				break
 			}
-			var a stored
-			err := c.Peers.Ask(c.ctx, q.to, storePath, bodies(items), &a)
+			var a storeResponse
+			err := c.Peers.Request(c.ctx, q.to, storePath, bodies(items), &a)
 			c.sent(q, items, a, err)
 			if !more || err != nil {
-				pause(c.ctx, gatherTime-time.Since(began))
+				pause(c.ctx, batchInterval-time.Since(start))
 			}
 		}
 	}
@@ -212,17 +212,17 @@ func pause(ctx context.Context, d time.Duration) {
 }
 
 // dequeue takes out what goes with the next request, and reports whether more waits than that.
-func (c *Copies) dequeue(q *queue) (items []item, more bool) {
+func (c *Replicator) dequeue(q *queue) (items []item, more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	n, size := 0, 0
-	for n < len(q.items) && (n == 0 || size+len(q.items[n].body) <= requestBytes) {
+	for n < len(q.items) && (n == 0 || size+len(q.items[n].body) <= maxRequestBytes) {
 		size += len(q.items[n].body)
 		n++
 	}
 	items, q.items = q.items[:n:n], q.items[n:]
 	if n > 0 {
-		q.away = items[0].at
+		q.inFlightSince = items[0].at
 	}
 	return items, len(q.items) > 0
 }
@@ -236,13 +236,13 @@ func bodies(items []item) []byte {
 	return slices.Concat(all...)
 }
 
-// stored answers commits and positions.
-type stored struct {
+// storeResponse answers commits and positions.
+type storeResponse struct {
 	Behind int `json:"behind"` // objects that the station has to catch up on with who asks
 }
 
 // sent notes what became of a request.
-func (c *Copies) sent(q *queue, items []item, a stored, err error) {
+func (c *Replicator) sent(q *queue, items []item, a storeResponse, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, i := range items {
@@ -250,21 +250,21 @@ func (c *Copies) sent(q *queue, items []item, a stored, err error) {
 		switch {
 		case err != nil:
 			q.lose(i.at)
-		case a.Behind > 0 && q.lacks.IsZero():
-			q.lacks = i.at
+		case a.Behind > 0 && q.behindSince.IsZero():
+			q.behindSince = i.at
 		}
-		if i.tells == 0 {
+		if i.announces == 0 {
 			continue
 		}
-		if q.telling = false; err == nil {
-			q.told = i.tells
+		if q.announcing = false; err == nil {
+			q.announced = i.announces
 			if a.Behind == 0 && i.losses == q.losses {
-				q.lacks = time.Time{}
+				q.behindSince = time.Time{}
 			}
 		}
 	}
 	clear(items) // the queue may still have their place
-	q.away = time.Time{}
+	q.inFlightSince = time.Time{}
 	if err != nil {
 		q.clear()
 	}
@@ -272,28 +272,28 @@ func (c *Copies) sent(q *queue, items []item, a stored, err error) {
 
 // Lag says how far another station is behind this one, in what this one is the home of.
 type Lag struct {
-	Time     time.Duration // since the oldest commit that the station has not stored
-	Bytes    int           // that wait to be sent or to be answered
-	CatchUps uint64        // how often the station has asked for what it had missed
-	Aside    int           // branches of the station that are set aside here
+	Time      time.Duration // since the oldest commit that the station has not stored
+	Bytes     int           // that wait to be sent or to be answered
+	CatchUps  uint64        // how often the station has asked for what it had missed
+	Conflicts int           // branches of the station that are set aside here
 }
 
 // Lag gives that of each other station of the cluster.
-func (c *Copies) Lag() map[id.Station]Lag {
+func (c *Replicator) Lag() map[id.Station]Lag {
 	aside := map[id.Station]int{}
-	for _, a := range c.OwnAside() {
+	for _, a := range c.LocalConflicts() {
 		aside[a.From]++
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	all := make(map[id.Station]Lag, len(c.queues))
 	for name, q := range c.queues {
-		l := Lag{Bytes: q.bytes, CatchUps: q.catchUps, Aside: aside[name]}
-		oldest := q.lacks
+		l := Lag{Bytes: q.bytes, CatchUps: q.catchUps, Conflicts: aside[name]}
+		oldest := q.behindSince
 		if len(q.items) > 0 {
 			oldest = earlier(oldest, q.items[0].at)
 		}
-		if oldest = earlier(oldest, q.away); !oldest.IsZero() {
+		if oldest = earlier(oldest, q.inFlightSince); !oldest.IsZero() {
 			l.Time = time.Since(oldest)
 		}
 		all[name] = l

@@ -30,7 +30,7 @@ const (
 )
 
 // saved returns the branches in the folder by their extension.
-func (c *Copies) saved() map[string][]Branch {
+func (c *Replicator) saved() map[string][]Branch {
 	c.renaming.Lock()
 	files, err := os.ReadDir(c.Folder)
 	c.renaming.Unlock()
@@ -48,21 +48,23 @@ func (c *Copies) saved() map[string][]Branch {
 	return all
 }
 
-func (c *Copies) file(b Branch, kind string) string { return filepath.Join(c.Folder, b.Name()+kind) }
+func (c *Replicator) file(b Branch, kind string) string {
+	return filepath.Join(c.Folder, b.Name()+kind)
+}
 
-func (c *Copies) has(b Branch, kind string) bool {
+func (c *Replicator) has(b Branch, kind string) bool {
 	_, err := os.Stat(c.file(b, kind))
 	return err == nil
 }
 
-func (c *Copies) rename(from, to string) error {
+func (c *Replicator) rename(from, to string) error {
 	c.renaming.Lock()
 	defer c.renaming.Unlock()
 	return folder.Rename(from, to)
 }
 
 // removeDrafts deletes the files that were being written when the station last stopped.
-func (c *Copies) removeDrafts() {
+func (c *Replicator) removeDrafts() {
 	files, _ := os.ReadDir(c.Folder) // saved reports errors
 	for _, f := range files {
 		if filepath.Ext(f.Name()) != draftFile {
@@ -76,7 +78,7 @@ func (c *Copies) removeDrafts() {
 }
 
 // storeConflict turns a pending branch into a conflict. The caller holds the branch lock.
-func (c *Copies) storeConflict(b Branch) error {
+func (c *Replicator) storeConflict(b Branch) error {
 	if c.has(b, resolvedFile) {
 		return os.Remove(c.file(b, pendingFile))
 	}
@@ -85,7 +87,7 @@ func (c *Copies) storeConflict(b Branch) error {
 }
 
 // markResolved replaces a conflict with its tombstone. The caller holds the branch lock.
-func (c *Copies) markResolved(b Branch) error {
+func (c *Replicator) markResolved(b Branch) error {
 	err := c.writeSaved(b, resolvedFile, func(*os.File) error { return nil })
 	if err != nil || !c.has(b, conflictFile) {
 		return err
@@ -95,9 +97,9 @@ func (c *Copies) markResolved(b Branch) error {
 
 // saveBranch saves the commits of this station's replica that another replica lacks as a pending branch.
 // The caller holds the pulling lock.
-func (c *Copies) saveBranch(ctx context.Context, object id.Object, own, other kernel.Tip) (Branch, error) {
+func (c *Replicator) saveBranch(ctx context.Context, object id.Object, own, other kernel.Tip) (Branch, error) {
 	b := Branch{object, c.Station, own.Place()}
-	since, err := tipOf(other.Copy().Common(b.copy(&Content{Runs: own.Runs})))
+	since, err := tipOf(other.Copy().CommonAncestor(b.replica(&Content{Sessions: own.Runs})))
 	if err != nil {
 		return b, err
 	}
@@ -105,14 +107,14 @@ func (c *Copies) saveBranch(ctx context.Context, object id.Object, own, other ke
 	if err != nil {
 		return b, err
 	}
-	content.Runs, content.Base = own.Runs, since.Position.Number()
+	content.Sessions, content.Base = own.Runs, since.Position.Number()
 	return b, c.writeSaved(b, pendingFile, func(w *os.File) error {
 		return content.write(w, b, func(f *storage.File) (io.ReadCloser, error) { return c.read(ctx, object, c.Station, f) })
 	})
 }
 
 // writeSaved creates a file of a branch atomically and durably.
-func (c *Copies) writeSaved(b Branch, kind string, write func(*os.File) error) error {
+func (c *Replicator) writeSaved(b Branch, kind string, write func(*os.File) error) error {
 	err := errors.Join(b.validate(), folder.Make(c.Folder))
 	if err != nil {
 		return err
@@ -128,19 +130,19 @@ func (c *Copies) writeSaved(b Branch, kind string, write func(*os.File) error) e
 	return c.rename(f.Name(), c.file(b, kind))
 }
 
-// savedQuestion asks a station for the bytes of a branch that it has saved.
-type savedQuestion struct {
+// savedRequest asks a station for the bytes of a branch that it has saved.
+type savedRequest struct {
 	Branch Branch `json:"branch"`
 	Kind   string `json:"kind"` // pendingFile or conflictFile
 	From   int64  `json:"from"`
 }
 
 // fetchSaved copies a file of a branch from another station. It rejects a damaged file, so that damage does not spread.
-func (c *Copies) fetchSaved(ctx context.Context, from id.Station, b Branch, kind string) error {
+func (c *Replicator) fetchSaved(ctx context.Context, from id.Station, b Branch, kind string) error {
 	return c.writeSaved(b, kind, func(f *os.File) error {
-		for q := (savedQuestion{Branch: b, Kind: kind}); ; {
+		for q := (savedRequest{Branch: b, Kind: kind}); ; {
 			var piece []byte
-			err := c.Peers.Ask(ctx, from, savedPath, q, &piece)
+			err := c.Peers.Request(ctx, from, savedPath, q, &piece)
 			if err != nil {
 				return err
 			}
@@ -156,7 +158,7 @@ func (c *Copies) fetchSaved(ctx context.Context, from id.Station, b Branch, kind
 }
 
 // savedPiece answers fetchSaved; nothing stands for the end.
-func (c *Copies) savedPiece(_ context.Context, _ id.Station, q savedQuestion) ([]byte, error) {
+func (c *Replicator) savedPiece(_ context.Context, _ id.Station, q savedRequest) ([]byte, error) {
 	if !slices.Contains(c.saved()[q.Kind], q.Branch) {
 		return nil, errs.New(errs.NotFound, "", "The station %q has not saved the branch %q.", c.Station, q.Branch.Name())
 	}
@@ -164,7 +166,7 @@ func (c *Copies) savedPiece(_ context.Context, _ id.Station, q savedQuestion) ([
 	if err != nil {
 		return nil, err
 	}
-	piece, err := io.ReadAll(io.NewSectionReader(f, q.From, partBytes))
+	piece, err := io.ReadAll(io.NewSectionReader(f, q.From, maxPartBytes))
 	return piece, errors.Join(err, f.Close())
 }
 
@@ -185,11 +187,11 @@ func (verifier) File(f storage.File, content io.Reader) error {
 }
 
 // tipOf gives what a copy like this one names when it asks for what follows.
-func tipOf(c lineage.Copy) (tip kernel.Tip, err error) {
+func tipOf(c lineage.Replica) (tip kernel.Tip, err error) {
 	if c.Position == 0 {
 		return tip, nil
 	}
-	tip = kernel.Tip{Position: c.Position, Stamp: c.Stamp, Runs: lineage.FormatRuns(c.Runs)}
+	tip = kernel.Tip{Position: c.Position, Stamp: c.Stamp, Runs: lineage.FormatSessions(c.Sessions)}
 	if c.Entry != "" {
 		tip.Entry, err = id.ParseEntry(c.Entry)
 	}
@@ -198,12 +200,12 @@ func tipOf(c lineage.Copy) (tip kernel.Tip, err error) {
 
 // unlogged gives the log entries of a branch that the object has not got yet: of stations that were cut off
 // together, each has those of the others too.
-func (c *Copies) unlogged(ctx context.Context, object id.Object, shared lineage.Copy, entries []storage.Entry) ([]storage.Entry, error) {
+func (c *Replicator) unlogged(ctx context.Context, object id.Object, shared lineage.Replica, entries []storage.Entry) ([]storage.Entry, error) {
 	since, err := tipOf(shared)
 	logged := map[id.Entry]bool{}
 	for more := true; more && err == nil; {
 		var p kernel.Part
-		p, err = c.askPart(ctx, c.Station, object, since)
+		p, err = c.requestPart(ctx, c.Station, object, since)
 		for i := range p.Entries {
 			logged[p.Entries[i].ID] = true
 		}
@@ -219,16 +221,16 @@ type Content struct {
 	Entries []storage.Entry
 
 	Forgotten hlc.Time // deletions up to it are missing
-	Runs      string   // of the copy, see dispatch.Tip
+	Sessions  string   // of the copy, see dispatch.Tip
 	Base      uint64   // the number of the commit that the changes follow
 }
 
 // readBranch reads the changes of this station's replica after since.
-func (c *Copies) readBranch(ctx context.Context, b Branch, since kernel.Tip) (Content, error) {
+func (c *Replicator) readBranch(ctx context.Context, b Branch, since kernel.Tip) (Content, error) {
 	var content Content
 	state := map[string]storage.StateChange{}
 	for at := since; ; {
-		p, err := c.askPart(ctx, c.Station, b.Object, at)
+		p, err := c.requestPart(ctx, c.Station, b.Object, at)
 		if err != nil {
 			return content, err
 		}
@@ -261,7 +263,7 @@ func (t Content) write(w io.Writer, b Branch, bytes func(*storage.File) (io.Read
 		Incarnation: 1,
 		Sequence:    t.Base + 1,
 		Forgotten:   t.Forgotten,
-		Runs:        t.Runs,
+		Runs:        t.Sessions,
 	})
 	if err == nil {
 		err = a.State(t.State)
@@ -288,7 +290,7 @@ func (t Content) write(w io.Writer, b Branch, bytes func(*storage.File) (io.Read
 }
 
 // readSaved reads a branch. Upload puts the bytes of a file aside for a commit; nil if nobody needs them.
-func (c *Copies) readSaved(b Branch, kind string, upload func(io.Reader) (storage.Upload, error)) (Content, error) {
+func (c *Replicator) readSaved(b Branch, kind string, upload func(io.Reader) (storage.Upload, error)) (Content, error) {
 	f, err := os.Open(c.file(b, kind))
 	if err != nil {
 		return Content{}, err
@@ -309,7 +311,7 @@ var _ archive.Sink = (*sink)(nil)
 func (*sink) Version(storage.Version) error { return nil }
 
 func (s *sink) Begin(h archive.Header) error {
-	s.Forgotten, s.Runs, s.Base = h.Forgotten, h.Runs, h.Sequence-1
+	s.Forgotten, s.Sessions, s.Base = h.Forgotten, h.Runs, h.Sequence-1
 	return nil
 }
 

@@ -13,16 +13,16 @@ func TestWaitsForOther(t *testing.T) {
 	n := newNetwork(t, "s1")
 	s1 := n.stations["s1"]
 	n.mu.Lock()
-	answer := s1.handlers["/copies/positions"]
+	response := s1.handlers["/copies/positions"]
 	s1.handlers["/copies/positions"] = func(context.Context, id.Station, []byte) (any, error) { return struct{}{}, nil }
 	n.mu.Unlock()
 	s2 := n.join("s2")
-	n.until("s2 says that it waits for s1", func() bool { return slices.Equal(s2.Copying().Waits, []id.Station{"s1"}) })
-	if s2.Copying().Done {
+	n.until("s2 says that it waits for s1", func() bool { return slices.Equal(s2.SyncProgress().Waits, []id.Station{"s1"}) })
+	if s2.SyncProgress().Done {
 		t.Error("s2 says that it has all")
 	}
 	n.mu.Lock()
-	s1.handlers["/copies/positions"] = answer
+	s1.handlers["/copies/positions"] = response
 	n.mu.Unlock()
-	n.until("s2 has all", func() bool { c := s2.Copying(); return c.Done && len(c.Waits) == 0 })
+	n.until("s2 has all", func() bool { c := s2.SyncProgress(); return c.Done && len(c.Waits) == 0 })
 }

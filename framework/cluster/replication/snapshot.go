@@ -16,8 +16,8 @@ import (
 // snapshot stages a complete download of an object that will replace this station's replica. The replica stays intact until
 // the last part has arrived: all replicas may be replaced at the same time, and the source may lose its disk meanwhile.
 type snapshot struct {
-	replaces lineage.Place // of the replica
-	includes lineage.Place // a commit that the download must contain, or changes of the replica would be lost
+	replaces lineage.CommitID // of the replica
+	includes lineage.CommitID // a commit that the download must contain, or changes of the replica would be lost
 
 	file  *os.File // holds all parts but the last; nil while there are none
 	sizes []int    // of the parts in the file
@@ -67,20 +67,20 @@ func (s *snapshot) clear() {
 
 // install replaces the replica with the staged parts and the last one, unless a later home has asked this station to stop.
 // The caller holds the pulling lock.
-func (c *Copies) install(ctx context.Context, epoch uint64, s *snapshot, last storage.Commit) error {
+func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, last storage.Commit) error {
 	object := last.Object
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	now := c.look(object)
+	now := c.objectState(object)
 	if epoch < now.yielded {
 		return c.moved(object)
 	}
 	position := lineage.Position(last.Position)
-	download := lineage.Copy{Position: position, Runs: lineage.ParseRuns(last.Runs, position)}
-	if now.at != s.replaces || !download.Has(s.includes) {
+	download := lineage.Replica{Position: position, Sessions: lineage.ParseSessions(last.Runs, position)}
+	if now.at != s.replaces || !download.Contains(s.includes) {
 		return errs.New(errs.Unavailable, "", "The history of the object %q changed while it was being copied.", object)
 	}
 	err = c.resetLocked(ctx, object)
@@ -98,7 +98,7 @@ func (c *Copies) install(ctx context.Context, epoch uint64, s *snapshot, last st
 		if err != nil {
 			return err
 		}
-		err = c.write(ctx, object, lineage.Place{}, parts[0])
+		err = c.write(ctx, object, lineage.CommitID{}, parts[0])
 		if err != nil {
 			return err
 		}
@@ -106,5 +106,5 @@ func (c *Copies) install(ctx context.Context, epoch uint64, s *snapshot, last st
 	if position == 0 { // the source has no data
 		return nil
 	}
-	return c.write(ctx, object, lineage.Place{}, last)
+	return c.write(ctx, object, lineage.CommitID{}, last)
 }

@@ -16,18 +16,18 @@ import (
 )
 
 const (
-	// storeTime is how long an object may hold up the answer to commits of others.
-	storeTime = 5 * time.Second
-	// holdTime is the same for an object that is about to have caught up: if it needs the bytes of a large file
+	// storeTimeout is how long an object may hold up the answer to commits of others.
+	storeTimeout = 5 * time.Second
+	// holdTimeout is the same for an object that is about to have caught up: if it needs the bytes of a large file
 	// for that, others do not wait for these.
-	holdTime = 500 * time.Millisecond
-	// storeAtOnce is how many objects are written at once.
-	storeAtOnce = 64
+	holdTimeout = 500 * time.Millisecond
+	// maxConcurrentStores is how many objects are written at once.
+	maxConcurrentStores = 64
 )
 
 // store answers what a home sends: commits of its objects, and their positions.
-func (c *Copies) store(ctx context.Context, from id.Station, question []byte) (any, error) {
-	commits, err := kernelside.DecodeCommits(question)
+func (c *Replicator) store(ctx context.Context, from id.Station, request []byte) (any, error) {
+	commits, err := kernelside.DecodeCommits(request)
 	if err != nil {
 		return nil, errs.Wrap(errs.Invalid, "copies.store", err, "The station does not understand the commits of %q; do they run the same version?", from)
 	}
@@ -35,10 +35,10 @@ func (c *Copies) store(ctx context.Context, from id.Station, question []byte) (a
 	for _, commit := range commits {
 		byObject[commit.Object] = append(byObject[commit.Object], commit)
 	}
-	ctx, cancel := context.WithTimeout(ctx, storeTime)
+	ctx, cancel := context.WithTimeout(ctx, storeTimeout)
 	defer cancel()
 	var all errgroup.Group
-	all.SetLimit(storeAtOnce)
+	all.SetLimit(maxConcurrentStores)
 	for object, commits := range byObject {
 		all.Go(func() error {
 			epoch := lineage.Position(commits[len(commits)-1].Position).Epoch()
@@ -53,15 +53,15 @@ func (c *Copies) store(ctx context.Context, from id.Station, question []byte) (a
 	_ = all.Wait() // there are no errors: what was not stored is wanted
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return stored{Behind: c.pulls.behind[from]}, nil
+	return storeResponse{Behind: c.pulls.behind[from]}, nil
 }
 
 // storeOne stores commits of one object, the last one of some epoch. It gives false if the copy has to catch up.
-func (c *Copies) storeOne(ctx context.Context, object id.Object, commits []storage.Commit, epoch uint64) bool {
-	if wait, catchesUp := c.catchesUp(object, epoch); wait != nil {
+func (c *Replicator) storeOne(ctx context.Context, object id.Object, commits []storage.Commit, epoch uint64) bool {
+	if wait, catchesUp := c.isCatchingUp(object, epoch); wait != nil {
 		select {
 		case <-wait:
-		case <-time.After(holdTime):
+		case <-time.After(holdTimeout):
 			return false
 		}
 	} else if catchesUp {
@@ -72,8 +72,8 @@ func (c *Copies) storeOne(ctx context.Context, object id.Object, commits []stora
 		return false
 	}
 	defer unlock()
-	now := c.look(object)
-	all, whole := follow(now.at, commits)
+	now := c.objectState(object)
+	all, whole := coalesce(now.at, commits)
 	if !all.any {
 		return whole
 	}
@@ -83,9 +83,9 @@ func (c *Copies) storeOne(ctx context.Context, object id.Object, commits []stora
 	return c.write(ctx, object, now.at, all.Commit) == nil && whole
 }
 
-// catchesUp reports whether an object is catching up, which will bring what the home has committed so far, in an epoch. In the
+// isCatchingUp reports whether an object is catching up, which will bring what the home has committed so far, in an epoch. In the
 // last attempt what it commits then waits for the end for a moment, see catchUpOne.
-func (c *Copies) catchesUp(object id.Object, epoch uint64) (end <-chan struct{}, catchesUp bool) {
+func (c *Replicator) isCatchingUp(object id.Object, epoch uint64) (end <-chan struct{}, catchesUp bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := c.pulls.wanted[object]
@@ -98,40 +98,40 @@ func (c *Copies) catchesUp(object id.Object, epoch uint64) (end <-chan struct{},
 
 // isLate reports whether a commit is of a home that has lost the object: another one has begun, or
 // has asked this station to stop, or the object was deleted.
-func (c *Copies) isLate(object id.Object, at lineage.Position, yielded uint64) bool {
-	l, known := c.Registry.Line(object)
-	return at.Epoch() < max(yielded, l.Begun) || !known && at.Epoch() <= l.Epoch && l.Epoch > 0
+func (c *Replicator) isLate(object id.Object, at lineage.Position, yielded uint64) bool {
+	l, known := c.Registry.Ownership(object)
+	return at.Epoch() < max(yielded, l.StartedEpoch) || !known && at.Epoch() <= l.Epoch && l.Epoch > 0
 }
 
 // write stores a commit on top of the copy. The caller has the lock for writing.
-func (c *Copies) write(ctx context.Context, object id.Object, before lineage.Place, commit storage.Commit) error {
+func (c *Replicator) write(ctx context.Context, object id.Object, before lineage.CommitID, commit storage.Commit) error {
 	if err := c.Dispatch.Store(ctx, object, before, commit); err != nil {
 		return err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := c.object(object)
-	o.at = placeAfter(o.at.Run, &commit)
+	o.at = commitIDAfter(o.at.Session, &commit)
 	return nil
 }
 
-// merged is a commit that does what several did.
-type merged struct {
+// coalesced is a commit that does what several did.
+type coalesced struct {
 	storage.Commit
 	any  bool
 	keys map[string]int // where a key stands in State
 }
 
-// follow makes one commit of those that follow a copy at a position: the copy need not have been
+// coalesce makes one commit of those that follow a copy at a position: the copy need not have been
 // in between, and storage has less to do. Whole says that there was no gap, and no file whose bytes
 // are missing: the copy catches up on these.
-func follow(at lineage.Place, commits []storage.Commit) (m merged, whole bool) {
+func coalesce(at lineage.CommitID, commits []storage.Commit) (m coalesced, whole bool) {
 	for i := range commits {
 		commit := &commits[i]
-		before := lineage.Place{Position: lineage.Position(commit.Sequence), Run: commit.Incarnation}
-		after := placeAfter(before.Run, commit)
+		before := lineage.CommitID{Position: lineage.Position(commit.Sequence), Session: commit.Incarnation}
+		after := commitIDAfter(before.Session, commit)
 		switch {
-		case after.Run == at.Run && after.Position <= at.Position: // the copy has it
+		case after.Session == at.Session && after.Position <= at.Position: // the copy has it
 			continue
 		case before != at, hasBytes(commit):
 			return m, false
@@ -142,12 +142,12 @@ func follow(at lineage.Place, commits []storage.Commit) (m merged, whole bool) {
 	return m, true
 }
 
-// placeAfter gives the place of a commit that follows one of a run.
-func placeAfter(run uint64, c *storage.Commit) lineage.Place {
+// commitIDAfter gives the place of a commit that follows one of a run.
+func commitIDAfter(run uint64, c *storage.Commit) lineage.CommitID {
 	if c.Runs == "" {
-		return lineage.Place{Position: lineage.Position(c.Position), Run: run}
+		return lineage.CommitID{Position: lineage.Position(c.Position), Session: run}
 	}
-	return lineage.PlaceAt(lineage.Position(c.Position), c.Runs)
+	return lineage.CommitIDAt(lineage.Position(c.Position), c.Runs)
 }
 
 func hasBytes(c *storage.Commit) bool {
@@ -159,7 +159,7 @@ func hasBytes(c *storage.Commit) bool {
 	return false
 }
 
-func (m *merged) add(c *storage.Commit) {
+func (m *coalesced) add(c *storage.Commit) {
 	if !m.any {
 		m.any, m.Commit = true, *c
 		return

@@ -18,44 +18,44 @@ func made(before lineage.Position, key string) storage.Commit {
 	}
 }
 
-// TestFollowForgets: what several commits forget, one does that is made of them.
-func TestFollowForgets(t *testing.T) {
+// TestCoalesceForgets: what several commits forget, one does that is made of them.
+func TestCoalesceForgets(t *testing.T) {
 	var commits []storage.Commit
 	for i, forget := range []hlc.Time{0, 7, 0} {
 		c := made(lineage.At(1, uint64(2+i)), "a")
 		c.Forget = forget
 		commits = append(commits, c)
 	}
-	if m, whole := follow(lineage.Place{Position: lineage.At(1, 2)}, commits); !whole || m.Forget != 7 {
+	if m, whole := coalesce(lineage.CommitID{Position: lineage.At(1, 2)}, commits); !whole || m.Forget != 7 {
 		t.Errorf("it forgets up to %d, want 7", m.Forget)
 	}
 }
 
-// TestFollowRuns: commits with the same numbers are others in another run.
-func TestFollowRuns(t *testing.T) {
+// TestCoalesceSessions: commits with the same numbers are others in another run.
+func TestCoalesceSessions(t *testing.T) {
 	next := made(lineage.At(1, 4), "a")
 	next.Incarnation = 7
 	begins := next
 	begins.Runs = "7/0/0/,8/4/0/"
 	for name, c := range map[string]struct {
-		at    lineage.Place
+		at    lineage.CommitID
 		sent  storage.Commit
 		whole bool
 	}{
-		"the same run":                  {lineage.Place{Position: lineage.At(1, 4), Run: 7}, next, true},
-		"another run":                   {lineage.Place{Position: lineage.At(1, 4), Run: 6}, next, false},
-		"it has that number":            {lineage.Place{Position: lineage.At(1, 5), Run: 6}, next, false},
-		"it has the commit":             {lineage.Place{Position: lineage.At(1, 5), Run: 7}, next, true},
-		"a run begins":                  {lineage.Place{Position: lineage.At(1, 4), Run: 7}, begins, true},
-		"a run begins, and it has more": {lineage.Place{Position: lineage.At(1, 5), Run: 7}, begins, false},
+		"the same run":                  {lineage.CommitID{Position: lineage.At(1, 4), Session: 7}, next, true},
+		"another run":                   {lineage.CommitID{Position: lineage.At(1, 4), Session: 6}, next, false},
+		"it has that number":            {lineage.CommitID{Position: lineage.At(1, 5), Session: 6}, next, false},
+		"it has the commit":             {lineage.CommitID{Position: lineage.At(1, 5), Session: 7}, next, true},
+		"a run begins":                  {lineage.CommitID{Position: lineage.At(1, 4), Session: 7}, begins, true},
+		"a run begins, and it has more": {lineage.CommitID{Position: lineage.At(1, 5), Session: 7}, begins, false},
 	} {
-		if _, whole := follow(c.at, []storage.Commit{c.sent}); whole != c.whole {
+		if _, whole := coalesce(c.at, []storage.Commit{c.sent}); whole != c.whole {
 			t.Errorf("%s: the copy need not catch up: %t", name, whole)
 		}
 	}
 }
 
-func TestFollow(t *testing.T) {
+func TestCoalesce(t *testing.T) {
 	at := func(n uint64) lineage.Position { return lineage.At(1, n) }
 	told := storage.Commit{Sequence: uint64(at(5)), Position: uint64(at(5))}
 	file := made(at(4), "f")
@@ -75,7 +75,7 @@ func TestFollow(t *testing.T) {
 		"bytes of a file": {at(3), []storage.Commit{made(at(3), "a"), file}, "a=4 [4] 1/4", false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, whole := follow(lineage.Place{Position: c.at}, c.commits)
+			m, whole := coalesce(lineage.CommitID{Position: c.at}, c.commits)
 			got, messages := "", []string{}
 			for _, s := range m.State {
 				got += fmt.Sprintf("%s=%s ", s.Key, s.Value)

@@ -10,12 +10,12 @@ import (
 
 // Positions says how far the copies of an object are: this station's, and those of the stations that
 // answer.
-func (c *Copies) Positions(ctx context.Context, object id.Object) map[id.Station]lineage.Place {
-	ctx, cancel := context.WithTimeout(ctx, restartTime)
+func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Station]lineage.CommitID {
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	all := cluster.Gather(c.Peers.Active(), func(station id.Station) (position lineage.Place, known bool) {
-		var at map[id.Object]lineage.Place
-		err := c.Peers.Ask(ctx, station, yieldPath, map[id.Object]uint64{object: 0}, &at) // not shared: others ask for epochs
+	all := cluster.Gather(c.Peers.Active(), func(station id.Station) (position lineage.CommitID, known bool) {
+		var at map[id.Object]lineage.CommitID
+		err := c.Peers.Request(ctx, station, yieldPath, map[id.Object]uint64{object: 0}, &at) // not shared: others ask for epochs
 		position, known = at[object]
 		return position, known && err == nil
 	})

@@ -16,47 +16,47 @@ import (
 )
 
 const (
-	// restartTime is how long a home that was started again asks whether another copy is further.
-	restartTime = time.Second
-	// yieldTime is how long a station waits for a call that runs before it answers without that
+	// restartTimeout is how long a home that was started again asks whether another copy is further.
+	restartTimeout = time.Second
+	// yieldTimeout is how long a station waits for a call that runs before it answers without that
 	// object; it is asked again.
-	yieldTime = 100 * time.Millisecond
+	yieldTimeout = 100 * time.Millisecond
 )
 
 // errFinishing leaves an object out of the response to a new home, which then asks again.
 var errFinishing = errors.New("the object is finishing its jobs")
 
-// ask asks all other stations how far their copies are, and before an epoch begins also to take no
+// pollReplicas asks all other stations how far their copies are, and before an epoch begins also to take no
 // more commits of earlier ones. If the epoch has begun, this station was only started again, and waits
-// for nobody longer than restartTime.
-func (c *Copies) ask(ctx context.Context, object id.Object, l lineage.Line) (map[id.Station]lineage.Place, error) {
+// for nobody longer than restartTimeout.
+func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l lineage.Ownership) (map[id.Station]lineage.CommitID, error) {
 	epoch := l.Epoch
-	if l.Open() {
+	if l.IsOpen() {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, restartTime)
+		ctx, cancel = context.WithTimeout(ctx, restartTimeout)
 		defer cancel()
 		epoch = 0
 	}
-	copies, began := map[id.Station]lineage.Place{}, time.Now()
+	replicas, start := map[id.Station]lineage.CommitID{}, time.Now()
 	for {
 		var left []id.Station
 		for _, s := range c.Registry.Stations() {
-			if _, has := copies[s.ID]; !has && s.ID != c.Station {
+			if _, has := replicas[s.ID]; !has && s.ID != c.Station {
 				left = append(left, s.ID)
 			}
 		}
-		maps.Copy(copies, cluster.Gather(left, func(station id.Station) (lineage.Place, bool) {
-			at, err := c.yields(station).ask(ctx, object, epoch)
+		maps.Copy(replicas, cluster.Gather(left, func(station id.Station) (lineage.CommitID, bool) {
+			at, err := c.yields(station).request(ctx, object, epoch)
 			position, known := at[object]
 			return position, known && err == nil
 		}))
-		if c.allHaveAnswered(copies, began) {
-			return copies, nil
+		if c.allResponded(replicas, start) {
+			return replicas, nil
 		}
-		pause(ctx, yieldTime/10)
-		switch now, _ := c.Registry.Line(object); {
-		case l.Open() && ctx.Err() != nil:
-			return copies, nil
+		pause(ctx, yieldTimeout/10)
+		switch now, _ := c.Registry.Ownership(object); {
+		case l.IsOpen() && ctx.Err() != nil:
+			return replicas, nil
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
 		case now.Home != l.Home || now.Epoch != l.Epoch:
@@ -65,69 +65,69 @@ func (c *Copies) ask(ctx context.Context, object id.Object, l lineage.Line) (map
 	}
 }
 
-// allHaveAnswered reports whether no other station is waited for. A station that is not active gets
-// restartTime all the same, since who has just come back from a partition knows of nobody that is
+// allResponded reports whether no other station is waited for. A station that is not active gets
+// restartTimeout all the same, since who has just come back from a partition knows of nobody that is
 // active; but not for each object anew.
-func (c *Copies) allHaveAnswered(copies map[id.Station]lineage.Place, began time.Time) bool {
+func (c *Replicator) allResponded(replicas map[id.Station]lineage.CommitID, start time.Time) bool {
 	active := c.Peers.Active()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, s := range c.Registry.Stations() {
-		if _, has := copies[s.ID]; has || s.ID == c.Station {
+		if _, has := replicas[s.ID]; has || s.ID == c.Station {
 			continue
 		}
-		if slices.Contains(active, s.ID) || time.Since(began) < restartTime && time.Since(c.silent[s.ID]) > restartTime {
+		if slices.Contains(active, s.ID) || time.Since(start) < restartTimeout && time.Since(c.unreachable[s.ID]) > restartTimeout {
 			return false
 		}
-		c.silent[s.ID] = time.Now()
+		c.unreachable[s.ID] = time.Now()
 	}
 	return true
 }
 
 // yields makes one question for a station of what many objects ask it.
-func (c *Copies) yields(station id.Station) *batch[uint64, map[id.Object]lineage.Place] {
+func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]lineage.CommitID] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := c.asking[station]
+	b := c.yieldBatches[station]
 	if b == nil {
-		b = &batch[uint64, map[id.Object]lineage.Place]{}
-		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (at map[id.Object]lineage.Place, err error) {
-			ctx, cancel := context.WithTimeout(ctx, restartTime)
+		b = &batch[uint64, map[id.Object]lineage.CommitID]{}
+		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (at map[id.Object]lineage.CommitID, err error) {
+			ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 			defer cancel()
-			return at, c.Peers.Ask(ctx, station, yieldPath, epochs, &at)
+			return at, c.Peers.Request(ctx, station, yieldPath, epochs, &at)
 		}
-		c.asking[station] = b
+		c.yieldBatches[station] = b
 	}
 	return b
 }
 
 // yield tells a home that wants to begin epochs how far this station's copies are, and stops their
-// objects. An epoch of 0 only asks. Objects that do not stop within yieldTime are left out, and so
+// objects. An epoch of 0 only asks. Objects that do not stop within yieldTimeout are left out, and so
 // are those for which a later home has asked.
-func (c *Copies) yield(ctx context.Context, _ id.Station, epochs map[id.Object]uint64) (map[id.Object]lineage.Place, error) {
-	ctx, cancel := context.WithTimeout(ctx, yieldTime)
+func (c *Replicator) yield(ctx context.Context, _ id.Station, epochs map[id.Object]uint64) (map[id.Object]lineage.CommitID, error) {
+	ctx, cancel := context.WithTimeout(ctx, yieldTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var all errgroup.Group
-	all.SetLimit(beginsAtOnce)
-	copies := make(map[id.Object]lineage.Place, len(epochs))
+	all.SetLimit(maxConcurrentStarts)
+	replicas := make(map[id.Object]lineage.CommitID, len(epochs))
 	for object, epoch := range epochs {
 		all.Go(func() error {
 			if at, err := c.yieldOne(ctx, object, epoch); err == nil {
 				mu.Lock()
 				defer mu.Unlock()
-				copies[object] = at
+				replicas[object] = at
 			}
 			return nil
 		})
 	}
-	return copies, all.Wait()
+	return replicas, all.Wait()
 }
 
-func (c *Copies) yieldOne(ctx context.Context, object id.Object, epoch uint64) (lineage.Place, error) {
+func (c *Replicator) yieldOne(ctx context.Context, object id.Object, epoch uint64) (lineage.CommitID, error) {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
-		return lineage.Place{}, err
+		return lineage.CommitID{}, err
 	}
 	defer unlock()
 	c.mu.Lock()
@@ -135,20 +135,20 @@ func (c *Copies) yieldOne(ctx context.Context, object id.Object, epoch uint64) (
 	if epoch == 0 || epoch < o.yielded || !o.open {
 		defer c.mu.Unlock()
 		if epoch > 0 && epoch < o.yielded {
-			return lineage.Place{}, c.moved(object)
+			return lineage.CommitID{}, c.moved(object)
 		}
 		o.yielded = max(o.yielded, epoch)
 		return o.at, nil
 	}
 	if c.Finishing != nil && c.Finishing(object) {
 		c.mu.Unlock()
-		return lineage.Place{}, errFinishing
+		return lineage.CommitID{}, errFinishing
 	}
 	o.yielded = epoch
 	c.mu.Unlock()
 	tip, err := c.Dispatch.Yield(ctx, object)
 	if err != nil {
-		return lineage.Place{}, err
+		return lineage.CommitID{}, err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()

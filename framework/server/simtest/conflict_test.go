@@ -112,13 +112,13 @@ func (w *world) resolveConflict(s step) {
 	if r == nil {
 		return
 	}
-	all := r.copies.Aside(r.ctx)
+	all := r.copies.Conflicts(r.ctx)
 	if len(all) == 0 {
 		return
 	}
-	name, resolve, discard := all[0].ID, r.copies.ApplyAside, s.b%2 == 0
+	name, resolve, discard := all[0].ID, r.copies.ApplyConflict, s.b%2 == 0
 	if discard {
-		conflict, err := r.copies.ShowAside(r.ctx, name)
+		conflict, err := r.copies.Conflict(r.ctx, name)
 		if err != nil {
 			return
 		}
@@ -127,7 +127,7 @@ func (w *world) resolveConflict(s step) {
 			w.judge.discarded[change.Key] = true
 		}
 		w.judge.mu.Unlock()
-		resolve = r.copies.DiscardAside
+		resolve = r.copies.DiscardConflict
 	}
 	_, err := resolve(r.ctx, name)
 	w.say("%s resolves %s (discard: %t): %v", r.name, name, discard, err)
@@ -144,9 +144,9 @@ func (j *judge) checkConflicts(w *world, final content) {
 	stored := map[id.Station][]string{}
 	for _, s := range w.stations {
 		r, found := s.now(), writesOf(final)
-		for _, listed := range r.copies.OwnAside() {
+		for _, listed := range r.copies.LocalConflicts() {
 			stored[s.name] = append(stored[s.name], listed.ID)
-			conflict, err := r.copies.ShowAside(r.ctx, listed.ID)
+			conflict, err := r.copies.Conflict(r.ctx, listed.ID)
 			if err != nil || j.resolved[listed.ID] {
 				j.fail("%s stores the conflict %s, which is unreadable or was resolved: %v", s.name, listed.ID, err)
 			}

@@ -150,7 +150,7 @@ func runHistory(t *testing.T, seed int64, planted string, stations int, gentle b
 		k := kind(seed % int64(kinds))
 		w := &world{t: t, seed: seed, folder: folder, plant: planted, registry: clustertest.NewMemory(), began: time.Now(), cut: map[way]bool{}, chosen: map[string]int{}}
 		w.judge = judge{
-			commits:    map[lineage.Place]*commit{},
+			commits:    map[lineage.CommitID]*commit{},
 			gone:       map[int]bool{},
 			ids:        map[id.Entry]string{},
 			tried:      map[int]bool{},
@@ -211,7 +211,7 @@ func (w *world) begin(stations int) {
 	}
 	for _, s := range w.stations {
 		must(again(func() error {
-			return r.Found(ctx, registry.Station{ID: s.name, Seat: string(s.name), Key: []byte(s.name)}, "token")
+			return r.Bootstrap(ctx, registry.Station{ID: s.name, VoterID: string(s.name), Key: []byte(s.name)}, "token")
 		}))
 		must(again(func() error {
 			_, err := r.AddStation(ctx, registry.Station{ID: s.name, Key: []byte(s.name)}, "")
@@ -317,7 +317,7 @@ func (s *station) wipe(long, number time.Duration) {
 	s.judge.lose(s)
 	s.disk = storagetest.NewMemory()
 	s.last(long, number)
-	err := errors.Join(os.RemoveAll(s.folder), os.Mkdir(s.folder, 0o700), registry.WriteCopy(s.copyFile(), s.join(number), cluster.News{}))
+	err := errors.Join(os.RemoveAll(s.folder), os.Mkdir(s.folder, 0o700), registry.WriteCache(s.copyFile(), s.join(number), cluster.News{}))
 	if err != nil {
 		s.t.Error(err)
 	}

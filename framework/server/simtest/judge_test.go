@@ -21,7 +21,7 @@ import (
 type judge struct {
 	mu       sync.Mutex
 	failure  string
-	commits  map[lineage.Place]*commit
+	commits  map[lineage.CommitID]*commit
 	answered []int               // calls
 	gone     map[int]bool        // those that only a lost disk had
 	ids      map[id.Entry]string // what the log entries say that were given an id
@@ -35,7 +35,7 @@ type judge struct {
 
 // commit is what the object was after it.
 type commit struct {
-	before lineage.Place
+	before lineage.CommitID
 	has    content
 	stored map[id.Station]bool // who has had it
 }
@@ -53,7 +53,7 @@ func (j *judge) fail(format string, args ...any) {
 }
 
 // stored looks at what a station has stored on top of a position.
-func (j *judge) stored(r *run, before lineage.Place, commits []storage.Commit) {
+func (j *judge) stored(r *run, before lineage.CommitID, commits []storage.Commit) {
 	if *endOnly || r.plant == plantRuns { // the judge knows commits by their runs
 		return
 	}
@@ -66,7 +66,7 @@ func (j *judge) stored(r *run, before lineage.Place, commits []storage.Commit) {
 		c := &commits[i]
 		next := kernel.PlaceOf(storage.ObjectInfo{Position: c.Position, Sequence: c.Sequence, Runs: c.Runs})
 		if c.Runs == "" && next != none {
-			next.Run = at.Run
+			next.Session = at.Session
 		}
 		if next != none && j.commits[next] == nil {
 			if c.Stamp.Station != r.name || c.Incarnation != commits[0].Incarnation {
@@ -91,7 +91,7 @@ func (j *judge) stored(r *run, before lineage.Place, commits []storage.Commit) {
 	}
 }
 
-var none lineage.Place
+var none lineage.CommitID
 
 // differ says in what two copies differ.
 func differ(has, other content) string {
@@ -117,7 +117,7 @@ func differ(has, other content) string {
 }
 
 // after gives what a copy has after one more commit.
-func (j *judge) after(at lineage.Place, c *storage.Commit) content {
+func (j *judge) after(at lineage.CommitID, c *storage.Commit) content {
 	has := content{state: map[string]string{}}
 	if at != none {
 		has.state, has.log = maps.Clone(j.commits[at].has.state), slices.Clone(j.commits[at].has.log)
@@ -190,17 +190,17 @@ func recordOf(entry string) (r record, is bool) {
 	return r, json.Unmarshal([]byte("{"+fields), &r) == nil && r.Branch != ""
 }
 
-func (r record) position() (p lineage.Place) {
+func (r record) position() (p lineage.CommitID) {
 	var epoch, number uint64
 	at := strings.LastIndexByte(r.Branch, '.')
-	_, _ = fmt.Sscanf(r.Branch[at+1:], "%d-%d-%x", &epoch, &number, &p.Run)
+	_, _ = fmt.Sscanf(r.Branch[at+1:], "%d-%d-%x", &epoch, &number, &p.Session)
 	p.Position = lineage.At(epoch, number)
 	return p
 }
 
 // joined checks a commit that names a branch: it has all that the branch has changed, and overwrites
 // nothing that the home has changed since; or it changes nothing.
-func (j *judge) joined(home *station, at lineage.Place, c *storage.Commit) {
+func (j *judge) joined(home *station, at lineage.CommitID, c *storage.Commit) {
 	for _, e := range c.Entries[max(0, len(c.Entries)-1):] { // those before it are the branch's, and may name others
 		var r record
 		if json.Unmarshal(e.Fields, &r) != nil || r.Branch == "" || strings.Contains(e.Message, "applied") {
@@ -235,7 +235,7 @@ func (j *judge) joined(home *station, at lineage.Place, c *storage.Commit) {
 
 // recorded gives the last commit of a branch that the log names before a commit: what the branch
 // had up to there was joined or set aside then.
-func (j *judge) recorded(branch, at, parted lineage.Place) lineage.Place {
+func (j *judge) recorded(branch, at, parted lineage.CommitID) lineage.CommitID {
 	last, before := parted, j.commits[at].before
 	if before == none {
 		return last
@@ -248,7 +248,7 @@ func (j *judge) recorded(branch, at, parted lineage.Place) lineage.Place {
 	return last
 }
 
-func (j *judge) value(at lineage.Place, key string) string {
+func (j *judge) value(at lineage.CommitID, key string) string {
 	if at == none {
 		return ""
 	}
@@ -256,9 +256,9 @@ func (j *judge) value(at lineage.Place, key string) string {
 }
 
 // changed gives the keys that differ.
-func (j *judge) changed(a, b lineage.Place) map[string]bool {
+func (j *judge) changed(a, b lineage.CommitID) map[string]bool {
 	keys := map[string]bool{}
-	for _, p := range []lineage.Place{a, b} {
+	for _, p := range []lineage.CommitID{a, b} {
 		if p != none {
 			for key := range j.commits[p].has.state {
 				keys[key] = true
@@ -272,8 +272,8 @@ func (j *judge) changed(a, b lineage.Place) map[string]bool {
 }
 
 // common is the last commit that two copies share.
-func (j *judge) common(a, b lineage.Place) lineage.Place {
-	before := map[lineage.Place]bool{none: true}
+func (j *judge) common(a, b lineage.CommitID) lineage.CommitID {
+	before := map[lineage.CommitID]bool{none: true}
 	for p := a; p != none; p = j.commits[p].before {
 		before[p] = true
 	}

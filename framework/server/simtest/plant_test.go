@@ -43,13 +43,13 @@ func (d told) Part(ctx context.Context, object id.Object, since kernel.Tip, most
 	return p, err
 }
 
-func (d told) Store(ctx context.Context, object id.Object, before lineage.Place, c storage.Commit) error {
+func (d told) Store(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error {
 	if d.plant == plantRuns && before.Position != 0 {
 		tip, err := d.Dispatcher.Tip(ctx, object)
 		if err != nil {
 			return err
 		}
-		before.Run = tip.Place().Run
+		before.Session = tip.Place().Session
 	}
 	return d.Dispatcher.Store(ctx, object, before, c)
 }
@@ -70,12 +70,12 @@ func (r *run) planted(ctx context.Context, to id.Station, path string, question,
 	case r.plant == plantAlone && strings.HasSuffix(path, "/inventory"):
 		return true, nil
 	case r.plant == plantAsk && strings.HasSuffix(path, "/yield"):
-		return true, json.Unmarshal(text(map[id.Object]lineage.Place{object: {}}), answer)
+		return true, json.Unmarshal(text(map[id.Object]lineage.CommitID{object: {}}), answer)
 	case r.plant == plantShort && strings.HasSuffix(path, "/yield"):
-		var at map[id.Object]lineage.Place
+		var at map[id.Object]lineage.CommitID
 		_, err := r.request(ctx, r, to, path, question, &at)
 		for name := range at {
-			at[name] = lineage.Place{}
+			at[name] = lineage.CommitID{}
 		}
 		if err == nil {
 			err = json.Unmarshal(text(at), answer)
@@ -93,7 +93,7 @@ func (r *run) close(commits []byte) []byte {
 	}
 	o, _ := r.storage.Load(r.ctx, object)
 	if at := lineage.Position(o.Position); at != 0 && at < lineage.Position(all[0].Position) {
-		all[0].Sequence, all[0].Incarnation = uint64(at), kernel.PlaceOf(o.ObjectInfo).Run
+		all[0].Sequence, all[0].Incarnation = uint64(at), kernel.PlaceOf(o.ObjectInfo).Session
 	}
 	closed, err := kernelside.EncodeCommits(all)
 	if err != nil {

@@ -80,7 +80,7 @@ type run struct {
 	opened   atomic.Bool   // the object is open
 	registry *registry.Registry
 	dispatch *kernel.Dispatcher
-	copies   *replication.Copies
+	copies   *replication.Replicator
 	handlers map[string]func(context.Context, id.Station, []byte) (any, error)
 
 	mu    sync.Mutex
@@ -134,7 +134,7 @@ func (s *station) start() {
 	r.copies = replication.New(replication.Options{
 		Station: s.name, Folder: s.aside(), Registry: lines{r.registry, r}, Dispatch: told{r.dispatch, r}, Store: disk{r.storage, r}, Peers: r, Log: log,
 	})
-	r.handlers = r.copies.Questions()
+	r.handlers = r.copies.Handlers()
 	r.dispatch.Serve(object, kernel.Source{Version: 1, Program: program{}})
 	s.running.Store(r)
 	s.connect()
@@ -163,7 +163,7 @@ func (r *run) isHome(object id.Object) bool {
 // begin has the object opened, and lets the calls that wait for it go on one after the other.
 func (r *run) begin(ctx context.Context, object id.Object) error {
 	place := time.Duration(r.chance(int(time.Millisecond), "begin %s", r.name))
-	err := r.copies.Begin(ctx, object)
+	err := r.copies.StartEpoch(ctx, object)
 	pause(r.ctx, place)
 	return err
 }
@@ -209,9 +209,9 @@ type lines struct {
 	*run
 }
 
-func (l lines) Lines() map[id.Object]lineage.Line {
+func (l lines) Ownerships() map[id.Object]lineage.Ownership {
 	pause(l.ctx, time.Duration(1+l.chance(int(time.Millisecond), "lines %s", l.name)))
-	return l.Registry.Lines()
+	return l.Registry.Ownerships()
 }
 
 // told says in the story when a station begins and ceases to run the object.
@@ -355,8 +355,8 @@ func (r *run) Active() (all []id.Station) {
 	return all
 }
 
-// Ask implements copies.Peers.
-func (r *run) Ask(ctx context.Context, to id.Station, path string, question, answer any) error {
+// Request implements copies.Peers.
+func (r *run) Request(ctx context.Context, to id.Station, path string, question, answer any) error {
 	if done, err := r.planted(ctx, to, path, question, answer); done {
 		return err
 	}

@@ -25,19 +25,19 @@ func homeDown(format string, args ...any) *errs.Error {
 	return errs.New(errs.Unavailable, "home_down", format, args...)
 }
 
-// Pass passes a request on to another station, once, and gives its answer to w. Where it gives an
+// ForwardHTTP passes a request on to another station, once, and gives its answer to w. Where it gives an
 // error, nothing was written to w: errs.Unavailable, home_down, for a request that has surely not
 // begun, and errs.Unknown, outcome_unknown, for one that may have run.
-func (n *Node) Pass(w http.ResponseWriter, r *http.Request, to id.Station) error {
+func (n *Node) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error {
 	o, err := n.find(to)
 	if err != nil {
 		return err
 	}
-	p := o.passing.Load()
+	p := o.forwardLink.Load()
 	if p == nil {
 		return homeDown("The station %q, which runs this object, does not answer; nothing was changed.", to)
 	}
-	if err := p.pass(w, r); err != nil {
+	if err := p.forward(w, r); err != nil {
 		return o.failed(err)
 	}
 	return nil
@@ -45,18 +45,18 @@ func (n *Node) Pass(w http.ResponseWriter, r *http.Request, to id.Station) error
 
 // find gives another station. Errors: errs.NotFound if there is none of that name; errs.Unavailable
 // if it was removed and still has objects.
-func (n *Node) find(name id.Station) (*other, error) {
-	switch o := n.other(name); {
+func (n *Node) find(name id.Station) (*peer, error) {
+	switch o := n.peer(name); {
 	case o != nil:
 		return o, nil
-	case n.Registry.Homes()[name] > 0:
+	case n.Registry.HomeCounts()[name] > 0:
 		return nil, homeDown("The station %q, which runs this object, was removed from the cluster.", name)
 	}
 	return nil, errs.New(errs.NotFound, "no_such_station", "There is no other station %q in the cluster.", name)
 }
 
 // failed names the station in an error of its Peer.
-func (o *other) failed(err error) error {
+func (o *peer) failed(err error) error {
 	if errs.Is(err, errs.Unavailable) {
 		e := homeDown("The station %q does not answer; nothing was changed.", o.id)
 		e.Op, e.Err = "cluster", err
@@ -69,8 +69,8 @@ func unknown(station id.Station, err error) error {
 	return errs.Wrap(errs.Unknown, "cluster", err, "The station %q went away during the call, which may or may not have run.", station)
 }
 
-// forwarded is a call that a script makes of an object of another station.
-type forwarded struct {
+// forwardRequest is a call that a script makes of an object of another station.
+type forwardRequest struct {
 	Call model.Call    `json:"call"`
 	Left time.Duration `json:"left"` // never a time of day, since clocks differ
 }
@@ -83,7 +83,7 @@ func (n *Node) Forward(ctx context.Context, to id.Station, c model.Call) (model.
 	if err != nil {
 		return model.Result{}, err
 	}
-	f := forwarded{Call: c}
+	f := forwardRequest{Call: c}
 	if due, ok := ctx.Deadline(); ok {
 		f.Left = time.Until(due)
 	}
@@ -92,12 +92,12 @@ func (n *Node) Forward(ctx context.Context, to id.Station, c model.Call) (model.
 	}
 	f.Call.Deadline = time.Time{}
 	var res model.Result
-	err = o.ask(ctx, "/call", f, &res)
+	err = o.request(ctx, "/call", f, &res)
 	return res, err
 }
 
-// between asks for the versions of an object with numbers between two.
-type between struct {
+// versionsRequest asks for the versions of an object with numbers between two.
+type versionsRequest struct {
 	Object id.Object `json:"object"`
 	After  uint64    `json:"after"`
 	Before uint64    `json:"before"`
@@ -108,9 +108,9 @@ type between struct {
 func (n *Node) Versions(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error) {
 	found := map[uint64]storage.Version{}
 	err := error(homeDown("No other station answers."))
-	for _, o := range *n.others.Load() {
+	for _, o := range *n.peers.Load() {
 		var versions []storage.Version
-		if failed := o.ask(ctx, "/versions", between{object, after, before}, &versions); failed != nil {
+		if failed := o.request(ctx, "/versions", versionsRequest{object, after, before}, &versions); failed != nil {
 			continue // the others may have them
 		}
 		err = nil
@@ -124,111 +124,111 @@ func (n *Node) Versions(ctx context.Context, object id.Object, after, before uin
 	return slices.SortedFunc(maps.Values(found), func(a, b storage.Version) int { return cmp.Compare(a.Number, b.Number) }), err
 }
 
-// liveTime is how long a change waits for stations that have not heard of it.
-const liveTime = time.Second
+// propagationTimeout is how long a change waits for stations that have not heard of it.
+const propagationTimeout = time.Second
 
-// followed asks whether a station runs a version of an object.
-type followed struct {
+// followRequest asks whether a station runs a version of an object.
+type followRequest struct {
 	Object  id.Object `json:"object"`
 	Version uint64    `json:"version"`
 }
 
-// AwaitOthers waits until the other stations run a version of an object, so that its client may go on at any of them;
+// AwaitPeers waits until the other stations run a version of an object, so that its client may go on at any of them;
 // the version is 0 if the object is deleted. It waits for a moment at most: a station that hangs follows later.
-func (n *Node) AwaitOthers(ctx context.Context, object id.Object, version uint64) {
-	ctx, cancel := context.WithTimeout(ctx, liveTime)
+func (n *Node) AwaitPeers(ctx context.Context, object id.Object, version uint64) {
+	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	var all sync.WaitGroup
-	for _, o := range *n.others.Load() {
-		all.Go(func() { _ = o.ask(ctx, "/follow", followed{object, version}, &struct{}{}) }) // it follows without being asked
+	for _, o := range *n.peers.Load() {
+		all.Go(func() { _ = o.request(ctx, "/follow", followRequest{object, version}, &struct{}{}) }) // it follows without being asked
 	}
 	all.Wait()
 }
 
-// questions are all that a station answers once it runs its objects.
-func (a *Answers) questions() map[string]Question {
-	all := map[string]Question{
-		"/call": Typed(func(ctx context.Context, _ id.Station, f forwarded) (model.Result, error) {
+// handlers are all that a station answers once it runs its objects.
+func (a *Service) handlers() map[string]Handler {
+	all := map[string]Handler{
+		"/call": Typed(func(ctx context.Context, _ id.Station, f forwardRequest) (model.Result, error) {
 			if f.Left != 0 {
 				f.Call.Deadline = time.Now().Add(f.Left)
 			}
 			return a.Invoke(ctx, f.Call)
 		}),
-		"/versions": Typed(func(ctx context.Context, _ id.Station, b between) ([]storage.Version, error) {
+		"/versions": Typed(func(ctx context.Context, _ id.Station, b versionsRequest) ([]storage.Version, error) {
 			return a.Versions(ctx, b.Object, b.After, b.Before)
 		}),
-		"/follow": Typed(func(ctx context.Context, _ id.Station, f followed) (struct{}, error) {
-			ctx, cancel := context.WithTimeout(ctx, liveTime)
+		"/follow": Typed(func(ctx context.Context, _ id.Station, f followRequest) (struct{}, error) {
+			ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 			defer cancel()
 			a.Follow(ctx, f.Object, f.Version)
 			return struct{}{}, nil
 		}),
 	}
-	maps.Copy(all, a.Questions)
+	maps.Copy(all, a.Handlers)
 	return all
 }
 
-// answers gives the handler of what a station asks this one itself. What concerns the registry has
-// the generation in its path, see other.askRegistry.
-func (n *Node) answers(from id.Station) http.Handler {
-	own := map[string]Question{
-		"/hello": Typed(n.greeted), "/twin": Typed(n.isTwin), "/join": Typed(n.joinAgain),
-		n.me.path("/yield"): Typed(n.yield),
+// peerHandler gives the handler of what a station asks this one itself. What concerns the registry has
+// the generation in its path, see other.requestRegistry.
+func (n *Node) peerHandler(from id.Station) http.Handler {
+	own := map[string]Handler{
+		"/hello": Typed(n.handleHeartbeat), "/twin": Typed(n.handleDuplicateProbe), "/join": Typed(n.handleRejoin),
+		n.me.path("/yield"): Typed(n.transferLeadership),
 		n.me.path("/change"): Typed(func(ctx context.Context, _ id.Station, c cluster.Change) (cluster.Changed, error) {
 			return n.change(ctx, c)
 		}),
 		n.me.path("/news"): Typed(func(ctx context.Context, _ id.Station, after uint64) (cluster.News, error) {
-			ctx, cancel := context.WithTimeout(ctx, lagTime) // this plugin may not have it yet either
+			ctx, cancel := context.WithTimeout(ctx, lagTimeout) // this plugin may not have it yet either
 			defer cancel()
 			return n.opts.Plugin.Watch(ctx, after)
 		}),
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		answer, s := own[r.URL.Path], n.station.Load()
-		if answer == nil && s != nil {
-			answer = s.Questions[r.URL.Path]
+		response, s := own[r.URL.Path], n.service.Load()
+		if response == nil && s != nil {
+			response = s.Handlers[r.URL.Path]
 		}
-		if answer == nil {
+		if response == nil {
 			err := errs.New(errs.Unavailable, "no_answer", "The station %q does not answer %s: it is older, or follows another generation of the cluster.", n.me.Station, r.URL.Path)
 			if s == nil {
 				err = homeDown("The station %q is starting; nothing was changed.", n.me.Station)
 			}
-			send(w, nil, err)
+			writeResponse(w, nil, err)
 			return
 		}
-		question, err := io.ReadAll(r.Body)
+		request, err := io.ReadAll(r.Body)
 		if err != nil {
 			panic(http.ErrAbortHandler) // the other station is gone
 		}
-		a, err := answer(r.Context(), from, question)
-		send(w, a, err)
+		a, err := response(r.Context(), from, request)
+		writeResponse(w, a, err)
 	})
 }
 
 // path is that of a question about the registry of a generation.
 func (i *Identity) path(what string) string { return fmt.Sprintf("/%d%s", i.Generation, what) }
 
-// askRegistry asks a station that must be of this one's generation: revisions of another one mean something else.
-func (o *other) askRegistry(ctx context.Context, what string, question, answer any) error {
-	return o.ask(ctx, o.node.me.path(what), question, answer)
+// requestRegistry asks a station that must be of this one's generation: revisions of another one mean something else.
+func (o *peer) requestRegistry(ctx context.Context, what string, request, response any) error {
+	return o.request(ctx, o.node.me.path(what), request, response)
 }
 
 // Typed gives a Question that travels as JSON.
-func Typed[Q, A any](do func(context.Context, id.Station, Q) (A, error)) Question {
-	return func(ctx context.Context, from id.Station, question []byte) (any, error) {
+func Typed[Q, A any](do func(context.Context, id.Station, Q) (A, error)) Handler {
+	return func(ctx context.Context, from id.Station, request []byte) (any, error) {
 		var q Q
-		if err := json.Unmarshal(question, &q); err != nil {
+		if err := json.Unmarshal(request, &q); err != nil {
 			return nil, errs.Wrap(errs.Invalid, "cluster", err, "The station does not understand what %q asks; do they run the same version?", from)
 		}
 		return do(ctx, from, q)
 	}
 }
 
-// send answers other.ask.
-func send(w http.ResponseWriter, a any, err error) {
+// writeResponse answers other.ask.
+func writeResponse(w http.ResponseWriter, a any, err error) {
 	if err != nil {
 		w.WriteHeader(http.StatusInternalServerError)
-		a = plain(err)
+		a = wireError(err)
 	}
 	b, err := encode(a)
 	if err == nil {
@@ -239,8 +239,8 @@ func send(w http.ResponseWriter, a any, err error) {
 	}
 }
 
-// plain gives an error as it travels: without its cause, which is text only.
-func plain(err error) *errs.Error {
+// wireError gives an error as it travels: without its cause, which is text only.
+func wireError(err error) *errs.Error {
 	e := *errs.From(err)
 	if e.Err != nil {
 		e.Op, e.Err = e.Error(), nil
@@ -248,20 +248,20 @@ func plain(err error) *errs.Error {
 	return &e
 }
 
-// greeted answers the hello of another station.
-func (n *Node) greeted(ctx context.Context, from id.Station, h hello) (hello, error) {
-	o := n.other(from)
+// handleHeartbeat answers the hello of another station.
+func (n *Node) handleHeartbeat(ctx context.Context, from id.Station, h heartbeat) (heartbeat, error) {
+	o := n.peer(from)
 	if o == nil {
-		return hello{}, errors.New("the station was removed")
+		return heartbeat{}, errors.New("the station was removed")
 	}
-	if err := n.single(ctx, o, &h); err != nil {
-		return hello{}, err
+	if err := n.checkDuplicate(ctx, o, &h); err != nil {
+		return heartbeat{}, err
 	}
 	n.compare(ctx, o, &h)
 	n.remember(o, &h)
-	n.heard(o, &h)
-	if !o.look().active() || h.Answers && o.passing.Load() == nil {
-		o.greetNow()
+	n.observeHeartbeat(o, &h)
+	if !o.state().active() || h.Serving && o.forwardLink.Load() == nil {
+		o.heartbeatNow()
 	}
-	return n.hello(ctx, o), nil
+	return n.heartbeat(ctx, o), nil
 }

@@ -19,19 +19,19 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Question answers what another station asks. It gets the question's bytes; its
+// Handler answers what another station asks. It gets the question's bytes; its
 // answer travels as JSON unless it is a []byte.
-type Question = func(ctx context.Context, from id.Station, question []byte) (answer any, err error)
+type Handler = func(ctx context.Context, from id.Station, request []byte) (response any, err error)
 
-// Ask asks a station one of its Answers.Questions, once. Question and answer travel as JSON, but a []byte as it is, for
+// Request asks a station one of its Answers.Questions, once. Question and answer travel as JSON, but a []byte as it is, for
 // which answer is a *[]byte. Errors: those of the Question; errs.NotFound for a station that is not in the cluster;
 // errs.Unavailable if the station surely did not get the question, or is starting; errs.Unknown if it may have.
-func (n *Node) Ask(ctx context.Context, to id.Station, path string, question, answer any) error {
+func (n *Node) Request(ctx context.Context, to id.Station, path string, request, response any) error {
 	o, err := n.find(to)
 	if err != nil {
 		return err
 	}
-	return o.ask(ctx, path, question, answer)
+	return o.request(ctx, path, request, response)
 }
 
 // encode gives the bytes of a question or an answer.
@@ -52,8 +52,8 @@ func decode(b []byte, v any) error {
 
 // Active gives the other stations that answer now, in the order of their ids.
 func (n *Node) Active() []id.Station {
-	others := *n.others.Load()
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(name id.Station) bool { return !others[name].look().active() })
+	others := *n.peers.Load()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(name id.Station) bool { return !others[name].state().active() })
 }
 
 // Gather asks stations at the same time, and leaves out those that do not answer.
@@ -63,10 +63,10 @@ func Gather[Answer any](stations []id.Station, ask func(id.Station) (Answer, boo
 	all := map[id.Station]Answer{}
 	for _, station := range stations {
 		asked.Go(func() {
-			if answer, has := ask(station); has {
+			if response, has := ask(station); has {
 				mu.Lock()
 				defer mu.Unlock()
-				all[station] = answer
+				all[station] = response
 			}
 		})
 	}
@@ -88,11 +88,11 @@ func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file,
 	w := &download{header: http.Header{}, into: into, status: make(chan int, 1)}
 	go func() { // until the connection is closed at the latest
 		defer cancel()
-		err := unbroken(to, func() error { return n.Pass(w, r, to) })
+		err := recoverAbort(to, func() error { return n.ForwardHTTP(w, r, to) })
 		_ = into.CloseWithError(err) // it never fails
 		close(w.status)
 	}()
-	f := &fetched{from: from, cancel: cancel, hash: sha256.New(), want: hash}
+	f := &verifiedBody{from: from, cancel: cancel, hash: sha256.New(), want: hash}
 	switch status := <-w.status; status {
 	case http.StatusOK:
 		return f, nil
@@ -107,8 +107,8 @@ func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file,
 	return nil, err
 }
 
-// unbroken does what asks a station, with an error for an answer that breaks off.
-func unbroken(station id.Station, do func() error) (err error) {
+// recoverAbort does what asks a station, with an error for an answer that breaks off.
+func recoverAbort(station id.Station, do func() error) (err error) {
 	defer func() {
 		if broken := recover(); broken != nil {
 			if broken != http.ErrAbortHandler { //nolint:errorlint // the value itself
@@ -122,18 +122,18 @@ func unbroken(station id.Station, do func() error) (err error) {
 
 // download is an http.ResponseWriter whose body somebody reads.
 type download struct {
-	header http.Header
-	into   *io.PipeWriter
-	status chan int // gets one
-	begun  bool
+	header  http.Header
+	into    *io.PipeWriter
+	status  chan int // gets one
+	started bool
 }
 
 func (d *download) Header() http.Header { return d.header }
 func (d *download) Flush()              {}
 
 func (d *download) WriteHeader(status int) {
-	if !d.begun {
-		d.begun = true
+	if !d.started {
+		d.started = true
 		d.status <- status
 	}
 }
@@ -143,15 +143,15 @@ func (d *download) Write(b []byte) (int, error) {
 	return d.into.Write(b)
 }
 
-// fetched is the body of a file, which must have a hash.
-type fetched struct {
+// verifiedBody is the body of a file, which must have a hash.
+type verifiedBody struct {
 	from   *io.PipeReader
 	cancel context.CancelFunc
 	hash   hash.Hash
 	want   string
 }
 
-func (f *fetched) Read(b []byte) (int, error) {
+func (f *verifiedBody) Read(b []byte) (int, error) {
 	n, err := f.from.Read(b)
 	_, _ = f.hash.Write(b[:n]) // it never fails
 	if errors.Is(err, io.EOF) && hex.EncodeToString(f.hash.Sum(nil)) != f.want {
@@ -160,19 +160,19 @@ func (f *fetched) Read(b []byte) (int, error) {
 	return n, err
 }
 
-func (f *fetched) Close() error {
+func (f *verifiedBody) Close() error {
 	f.cancel()
 	return f.from.Close()
 }
 
-// answered is an http.ResponseWriter that keeps the answer.
-type answered struct {
+// responseBuffer is an http.ResponseWriter that keeps the answer.
+type responseBuffer struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
 }
 
-func (a *answered) Header() http.Header         { return a.header }
-func (a *answered) WriteHeader(status int)      { a.status = status }
-func (a *answered) Write(b []byte) (int, error) { return a.body.Write(b) }
-func (a *answered) Flush()                      {} // a Peer breaks off an answer that it cannot flush
+func (a *responseBuffer) Header() http.Header         { return a.header }
+func (a *responseBuffer) WriteHeader(status int)      { a.status = status }
+func (a *responseBuffer) Write(b []byte) (int, error) { return a.body.Write(b) }
+func (a *responseBuffer) Flush()                      {} // a Peer breaks off an answer that it cannot flush

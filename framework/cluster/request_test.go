@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-func TestAsk(t *testing.T) {
+func TestRequest(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	a.join()
@@ -21,20 +21,20 @@ func TestAsk(t *testing.T) {
 		t.Errorf("%q are active", active)
 	}
 	var echo []byte
-	if err := a.Ask(t.Context(), "station2", "/test/echo", []byte("\x00\xff"), &echo); err != nil || string(echo) != "station1 \x00\xff" {
+	if err := a.Request(t.Context(), "station2", "/test/echo", []byte("\x00\xff"), &echo); err != nil || string(echo) != "station1 \x00\xff" {
 		t.Errorf("bytes come back as %q, %v", echo, err)
 	}
 	var length int
-	if err := a.Ask(t.Context(), "station2", "/test/length", "four", &length); err != nil || length != len(`"four"`) {
+	if err := a.Request(t.Context(), "station2", "/test/length", "four", &length); err != nil || length != len(`"four"`) {
 		t.Errorf("the length of a JSON text is %d, %v", length, err)
 	}
-	if err := a.Ask(t.Context(), "station2", "/test/echo", []byte{}, &echo); !errs.Is(err, errs.Conflict) {
+	if err := a.Request(t.Context(), "station2", "/test/echo", []byte{}, &echo); !errs.Is(err, errs.Conflict) {
 		t.Errorf("an error of the question comes as %v", err)
 	}
-	if err := a.Ask(t.Context(), "station2", "/test/other", "", &echo); !errs.Is(err, errs.Unavailable) {
+	if err := a.Request(t.Context(), "station2", "/test/other", "", &echo); !errs.Is(err, errs.Unavailable) {
 		t.Errorf("a question that nobody answers gives %v", err)
 	}
-	if err := a.Ask(t.Context(), "station3", "/test/echo", "", &echo); !errs.Is(err, errs.NotFound) {
+	if err := a.Request(t.Context(), "station3", "/test/echo", "", &echo); !errs.Is(err, errs.NotFound) {
 		t.Errorf("a question to nobody gives %v", err)
 	}
 }
@@ -44,7 +44,7 @@ func TestFetch(t *testing.T) {
 	a := found(t)
 	b := a.join()
 	content := bytes.Repeat([]byte("0123456789abcdef"), 1<<17)
-	b.answer(func(w http.ResponseWriter, r *http.Request) {
+	b.response(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("file") == "empty" {
 			return
 		}

@@ -104,9 +104,9 @@ func TestFilesHoldNobodyUp(t *testing.T) {
 	n.set("photos", "key", "1")
 	time.Sleep(100 * time.Millisecond) // so that the other change is in a later request
 	n.set("other", "key", "1")
-	began := time.Now()
+	start := time.Now()
 	n.until("the other object is copied", func() bool { return copied.position("other") == home.position("other") })
-	if took := time.Since(began); took > 4*time.Second {
+	if took := time.Since(start); took > 4*time.Second {
 		t.Errorf("the other object was held up for %v", took)
 	}
 	close(second)
@@ -130,8 +130,8 @@ func TestJoinLate(t *testing.T) {
 	for i := range 20 {
 		n.set("big", "last", fmt.Sprint(i))
 	}
-	n.until("the station is ready", func() bool { return late.Copying().Done })
-	if p := late.Copying(); p.Objects < 2 || p.Copied != p.Objects || p.Bytes < 10<<20 {
+	n.until("the station is ready", func() bool { return late.SyncProgress().Done })
+	if p := late.SyncProgress(); p.Objects < 2 || p.Copied != p.Objects || p.Bytes < 10<<20 {
 		t.Errorf("the progress is %+v", p)
 	}
 	n.equal("big")
@@ -198,7 +198,7 @@ func TestReadAfterMove(t *testing.T) {
 	}
 }
 
-func TestJoinBranch(t *testing.T) {
+func TestMergeBranch(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	part(n, "notes", func() {
 		if err := n.stations["s1"].set("notes", "alone", "1"); err != nil {
@@ -215,13 +215,13 @@ func TestJoinBranch(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", want, got)
 		}
 	}
-	if aside := n.stations["s2"].OwnAside(); len(aside) != 0 {
+	if aside := n.stations["s2"].LocalConflicts(); len(aside) != 0 {
 		t.Errorf("set aside is %v", aside)
 	}
 }
 
 // A branch that parted before the object's first commit is joined like any other.
-func TestJoinBranchFromNothing(t *testing.T) {
+func TestMergeBranchFromNothing(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "notes")
 	if err := n.stations["s1"].AwaitOpen(t.Context(), "notes"); err != nil {
@@ -241,7 +241,7 @@ func TestJoinBranchFromNothing(t *testing.T) {
 	}
 }
 
-func TestSetBranchAside(t *testing.T) {
+func TestBranchBecomesConflict(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	part(n, "notes", func() {
 		for i := range 10 {
@@ -254,32 +254,32 @@ func TestSetBranchAside(t *testing.T) {
 		}
 	}, func() { n.set("notes", "same", "100") })
 	home := n.stations["s2"]
-	n.until("the branch is set aside", func() bool { return len(home.OwnAside()) == 1 })
+	n.until("the branch is set aside", func() bool { return len(home.LocalConflicts()) == 1 })
 	got := n.equal("notes")
 	if !strings.Contains(got, "same 100 ") || strings.Contains(got, "alone.txt 2") || strings.Count(got, "set aside") != 1 || !strings.Contains(got, `"entries":11`) {
 		t.Errorf("the copies are\n%s", got)
 	}
-	if l := home.Lag()["s1"]; l.Aside != 1 {
+	if l := home.Lag()["s1"]; l.Conflicts != 1 {
 		t.Errorf("the lag is %+v", l)
 	}
-	all := n.stations["s3"].Aside(t.Context()) // any station is asked
-	if len(all) != 1 || all[0] != home.OwnAside()[0] {
+	all := n.stations["s3"].Conflicts(t.Context()) // any station is asked
+	if len(all) != 1 || all[0] != home.LocalConflicts()[0] {
 		t.Fatalf("set aside is %+v", all)
 	}
 	for _, asked := range []*station{n.stations["s3"], home} {
-		c, err := asked.ShowAside(t.Context(), all[0].ID)
+		c, err := asked.Conflict(t.Context(), all[0].ID)
 		if err != nil || c.Aside != all[0] || len(c.State) != 1 || string(c.State[0].Value) != "9" || len(c.Files) != 1 {
 			t.Errorf("%s has set aside %+v, %v", asked.name, c, err)
 		}
 	}
-	if a, err := n.stations["s3"].ApplyAside(t.Context(), all[0].ID); err != nil || a != all[0] {
+	if a, err := n.stations["s3"].ApplyConflict(t.Context(), all[0].ID); err != nil || a != all[0] {
 		t.Fatal(a, err)
 	}
-	if _, err := home.ApplyAside(t.Context(), all[0].ID); !errs.Is(err, errs.NotFound) {
+	if _, err := home.ApplyConflict(t.Context(), all[0].ID); !errs.Is(err, errs.NotFound) {
 		t.Errorf("what was applied is forgotten: %v", err)
 	}
 	got = n.equal("notes")
-	if !strings.Contains(got, "same 9 ") || !strings.Contains(got, "alone.txt 2") || len(home.OwnAside()) != 0 {
+	if !strings.Contains(got, "same 9 ") || !strings.Contains(got, "alone.txt 2") || len(home.LocalConflicts()) != 0 {
 		t.Errorf("after it was applied the copies are\n%s", got)
 	}
 }
@@ -373,9 +373,9 @@ func TestMoveMany(t *testing.T) {
 	for _, object := range all {
 		n.set(object, "a", "1")
 	}
-	slow, others, runs := all[0], all[1:], make(chan struct{})
-	end := n.stations["s1"].occupy(slow, runs)
-	<-runs
+	slow, others, sessions := all[0], all[1:], make(chan struct{})
+	end := n.stations["s1"].occupy(slow, sessions)
+	<-sessions
 	n.move("s2", all...)
 	for _, object := range others {
 		n.set(object, "a", "2")

@@ -10,19 +10,19 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// beginsAtOnce is how many objects are begun at once in the background. They share questions and
+// maxConcurrentStarts is how many objects are begun at once in the background. They share questions and
 // changes of the registry.
-const beginsAtOnce = 1000
+const maxConcurrentStarts = 1000
 
-// Begin opens an object that this station is the home of, and waits for that until ctx ends. Errors:
+// StartEpoch opens an object that this station is the home of, and waits for that until ctx ends. Errors:
 // errs.Unavailable, after which it may be tried again.
-func (c *Copies) Begin(ctx context.Context, object id.Object) error {
+func (c *Replicator) StartEpoch(ctx context.Context, object id.Object) error {
 	select {
 	case <-c.running:
 	case <-ctx.Done():
 		return c.moved(object)
 	}
-	done := c.begins.DoChan(string(object), func() (any, error) { // for all who wait, whoever of them goes away
+	done := c.starting.DoChan(string(object), func() (any, error) { // for all who wait, whoever of them goes away
 		c.mu.Lock()
 		if c.ctx.Err() != nil {
 			defer c.mu.Unlock()
@@ -32,7 +32,7 @@ func (c *Copies) Begin(ctx context.Context, object id.Object) error {
 		c.mu.Unlock()
 		defer c.tasks.Done()
 		defer c.wakeIfSaved(object)
-		return nil, c.begin(c.ctx, object)
+		return nil, c.startEpoch(c.ctx, object)
 	})
 	select {
 	case begun := <-done:
@@ -43,7 +43,7 @@ func (c *Copies) Begin(ctx context.Context, object id.Object) error {
 }
 
 // wakeIfSaved has a branch that begin saved settled at once, before new calls can conflict with it.
-func (c *Copies) wakeIfSaved(object id.Object) {
+func (c *Replicator) wakeIfSaved(object id.Object) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := c.object(object)
@@ -55,15 +55,15 @@ func (c *Copies) wakeIfSaved(object id.Object) {
 
 // AwaitOpen waits until calls of an object can run here, if this station is its home. What can be read
 // of it before that may be older than what its callers know. Errors are those of Begin.
-func (c *Copies) AwaitOpen(ctx context.Context, object id.Object) error {
-	if l, known := c.Registry.Line(object); !known || l.Home != c.Station || c.look(object).open {
+func (c *Replicator) AwaitOpen(ctx context.Context, object id.Object) error {
+	if l, known := c.Registry.Ownership(object); !known || l.Home != c.Station || c.objectState(object).open {
 		return nil
 	}
-	return c.Begin(ctx, object)
+	return c.StartEpoch(ctx, object)
 }
 
-// begin brings this station's copy to where the furthest one is, and opens it.
-func (c *Copies) begin(ctx context.Context, object id.Object) error {
+// startEpoch brings this station's copy to where the furthest one is, and opens it.
+func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	select {
 	case <-c.current:
 	case <-ctx.Done():
@@ -74,33 +74,33 @@ func (c *Copies) begin(ctx context.Context, object id.Object) error {
 		return err
 	}
 	defer unlock()
-	l, known := c.Registry.Line(object)
+	l, known := c.Registry.Ownership(object)
 	switch {
 	case !known: // it is new here, and the registry has not heard of it: nobody else has it
 		return c.open(ctx, object, 0)
 	case l.Home != c.Station:
 		return c.moved(object)
 	}
-	if o := c.look(object); o.open && o.epoch == l.Epoch && o.yielded <= l.Epoch { // since it was asked for; but dispatch may have ended the object's earlier life after that
-		return c.open(ctx, object, l.Begun)
+	if o := c.objectState(object); o.open && o.epoch == l.Epoch && o.yielded <= l.Epoch { // since it was asked for; but dispatch may have ended the object's earlier life after that
+		return c.open(ctx, object, l.StartedEpoch)
 	}
 	at, err := c.stopOwn(ctx, object, l)
 	if err != nil {
 		return err
 	}
-	copies, err := c.ask(ctx, object, l)
+	replicas, err := c.pollReplicas(ctx, object, l)
 	if err != nil {
 		return err
 	}
-	for _, at := range copies {
+	for _, at := range replicas {
 		if at.Position.Epoch() > l.Epoch {
 			return errs.New(errs.Unavailable, "object_moves", "The registry of this station has not heard yet who runs the object %q; try again shortly.", object)
 		}
 	}
-	copies[c.Station] = at
-	maps.DeleteFunc(copies, func(_ id.Station, at lineage.Place) bool { return at.Position.Epoch() < l.Born })
-	if from, far := lineage.Furthest(copies); far != at && far.Position > 0 {
-		if l.Open() {
+	replicas[c.Station] = at
+	maps.DeleteFunc(replicas, func(_ id.Station, at lineage.CommitID) bool { return at.Position.Epoch() < l.FirstEpoch })
+	if from, far := lineage.Furthest(replicas); far != at && far.Position > 0 {
+		if l.IsOpen() {
 			c.Log.Warn("this station lacks changes that it had made; if its data folder is a backup, stop it, and let it join with an empty one and --replace", "object", object)
 		}
 		err = c.pull(ctx, object, from, l.Epoch)
@@ -108,22 +108,22 @@ func (c *Copies) begin(ctx context.Context, object id.Object) error {
 	if err != nil {
 		return err
 	}
-	if !l.Open() {
+	if !l.IsOpen() {
 		if l, err = c.register(ctx, object, l); err != nil {
 			return err
 		}
 	}
-	return c.open(ctx, object, l.Begun)
+	return c.open(ctx, object, l.StartedEpoch)
 }
 
 // stopOwn has this station's copy take no more commits of homes before it, and says how far it is.
-func (c *Copies) stopOwn(ctx context.Context, object id.Object, l lineage.Line) (lineage.Place, error) {
+func (c *Replicator) stopOwn(ctx context.Context, object id.Object, l lineage.Ownership) (lineage.CommitID, error) {
 	epoch := l.Epoch
-	if l.Open() {
+	if l.IsOpen() {
 		epoch = 0
 	}
 	at, err := c.yieldOne(ctx, object, epoch)
-	if err != nil || c.look(object).known && at.Position.Epoch() >= l.Born { // else that is of an earlier life, and this one may have been imported
+	if err != nil || c.objectState(object).known && at.Position.Epoch() >= l.FirstEpoch { // else that is of an earlier life, and this one may have been imported
 		return at, err
 	}
 	tip, err := c.tip(ctx, object)
@@ -131,13 +131,13 @@ func (c *Copies) stopOwn(ctx context.Context, object id.Object, l lineage.Line) 
 }
 
 // register writes to the registry that this station goes on from where its copy is now.
-func (c *Copies) register(ctx context.Context, object id.Object, l lineage.Line) (lineage.Line, error) {
+func (c *Replicator) register(ctx context.Context, object id.Object, l lineage.Ownership) (lineage.Ownership, error) {
 	tip, err := c.Dispatch.Tip(ctx, object)
 	if err != nil {
 		return l, err
 	}
-	_, err = c.starts.ask(ctx, object, lineage.Start{Epoch: l.Epoch, After: tip.Position.Epoch()}) // errs.Conflict may be about another object
-	if l, _ = c.Registry.Line(object); l.Home == c.Station && l.Open() {
+	_, err = c.starts.request(ctx, object, lineage.EpochStart{Epoch: l.Epoch, After: tip.Position.Epoch()}) // errs.Conflict may be about another object
+	if l, _ = c.Registry.Ownership(object); l.Home == c.Station && l.IsOpen() {
 		return l, nil
 	}
 	if err == nil || errs.Is(err, errs.Conflict) {
@@ -146,12 +146,12 @@ func (c *Copies) register(ctx context.Context, object id.Object, l lineage.Line)
 	return l, err
 }
 
-func (c *Copies) moved(object id.Object) error {
+func (c *Replicator) moved(object id.Object) error {
 	return errs.New(errs.Unavailable, "object_moves", "The object %q is moving to another station; try again shortly.", object)
 }
 
 // open lets calls run, unless another station has asked for the object meanwhile.
-func (c *Copies) open(ctx context.Context, object id.Object, epoch uint64) error {
+func (c *Replicator) open(ctx context.Context, object id.Object, epoch uint64) error {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
 		return err
@@ -160,7 +160,7 @@ func (c *Copies) open(ctx context.Context, object id.Object, epoch uint64) error
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := c.object(object)
-	l, known := c.Registry.Line(object) // now, since follow looks at objects that are open
+	l, known := c.Registry.Ownership(object) // now, since follow looks at objects that are open
 	if o.yielded > epoch || known && (l.Home != c.Station || l.Epoch != epoch) {
 		return c.moved(object)
 	}
@@ -172,47 +172,47 @@ func (c *Copies) open(ctx context.Context, object id.Object, epoch uint64) error
 
 // follow begins the epochs that the registry gives this station, and stops the objects that it
 // gives to others.
-func (c *Copies) follow() {
-	places := make(chan struct{}, beginsAtOnce)
-	changed := slices.Collect(maps.Keys(c.Registry.Lines()))
+func (c *Replicator) follow() {
+	slots := make(chan struct{}, maxConcurrentStarts)
+	changed := slices.Collect(maps.Keys(c.Registry.Ownerships()))
 	for c.ctx.Err() == nil {
 		for _, object := range changed {
 			c.Changes.Touch(object)
-			places <- struct{}{}
-			c.tasks.Go(func() { c.followOne(object, places) })
+			slots <- struct{}{}
+			c.tasks.Go(func() { c.followOne(object, slots) })
 		}
-		changed, _ = c.Registry.LinesChanged(c.ctx) // the error is that of ctx
+		changed, _ = c.Registry.OwnershipChanges(c.ctx) // the error is that of ctx
 	}
 }
 
 // followOne brings an object in line with the registry. It has a place, but not while it waits to try
 // again: without a leader many may wait.
-func (c *Copies) followOne(object id.Object, places chan struct{}) {
+func (c *Replicator) followOne(object id.Object, slots chan struct{}) {
 	for {
 		err := c.reconcile(object)
-		<-places
+		<-slots
 		if err == nil || c.ctx.Err() != nil {
 			return
 		}
 		c.Log.Debug("an object is not where the registry has it yet", "object", object, "error", err)
 		pause(c.ctx, tick)
-		places <- struct{}{}
+		slots <- struct{}{}
 	}
 }
 
-func (c *Copies) reconcile(object id.Object) error {
-	l, known := c.Registry.Line(object)
+func (c *Replicator) reconcile(object id.Object) error {
+	l, known := c.Registry.Ownership(object)
 	here := l.Home == c.Station
 	c.mu.Lock()
 	o := c.object(object)
 	open, begun := o.open, o.open && o.epoch == l.Epoch
 	if !known { // it was deleted, and its next life begins with nothing
-		o.open, o.known, o.at = false, false, lineage.Place{}
+		o.open, o.known, o.at = false, false, lineage.CommitID{}
 	}
 	c.mu.Unlock()
 	switch {
 	case known && here && !begun:
-		return c.Begin(c.ctx, object)
+		return c.StartEpoch(c.ctx, object)
 	case known && !here && open:
 		_, err := c.yieldOne(c.ctx, object, l.Epoch)
 		return err

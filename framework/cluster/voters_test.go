@@ -6,28 +6,28 @@ import (
 	"time"
 )
 
-// TestVotes: one station votes, or three that follow the leader. Silence costs no vote.
-func TestVotes(t *testing.T) {
+// TestVoters: one station votes, or three that follow the leader. Silence costs no vote.
+func TestVoters(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b := a.join()
 	c := a.join()
 	a.ballot.mu.Lock()
-	a.ballot.deaf[c.me.Seat] = true // it answers, and does not hear the leader
+	a.ballot.deaf[c.me.VoterID] = true // it answers, and does not hear the leader
 	a.ballot.mu.Unlock()
 	voters := func() (n int) {
-		for _, votes := range a.ballot.votes() {
-			if votes {
+		for _, raft := range a.ballot.raft() {
+			if raft {
 				n++
 			}
 		}
 		return n
 	}
 	a.until("all take part", func() bool {
-		return len(a.ballot.votes()) == 3 && a.sees("station2", true)() && a.sees("station3", true)()
+		return len(a.ballot.raft()) == 3 && a.sees("station2", true)() && a.sees("station3", true)()
 	})
 	for range 3 {
-		if err := a.seat(t.Context()); err != nil || voters() != 1 {
+		if err := a.reconcileVoters(t.Context()); err != nil || voters() != 1 {
 			t.Fatalf("%d vote, %v", voters(), err)
 		}
 	}
@@ -37,13 +37,13 @@ func TestVotes(t *testing.T) {
 	a.until("three vote", func() bool { return voters() == 3 })
 	c.Close()
 	a.until("a dead one is noticed", a.sees("station3", false))
-	if err := a.seat(t.Context()); err != nil || voters() != 3 {
+	if err := a.reconcileVoters(t.Context()); err != nil || voters() != 3 {
 		t.Errorf("a station that is silent loses its vote: %v", err)
 	}
 	if err := b.Remove(t.Context(), "station3"); err != nil {
 		t.Fatal(err)
 	}
-	a.until("one votes of two", func() bool { return voters() == 1 && len(a.ballot.votes()) == 2 })
+	a.until("one votes of two", func() bool { return voters() == 1 && len(a.ballot.raft()) == 2 })
 }
 
 // TestLeaderIsRemoved: another station leads first.
@@ -51,11 +51,11 @@ func TestLeaderIsRemoved(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return len(a.ballot.votes()) == 2 && a.passes("station2") && b.passes("station1") })
+	b.until("it takes part", func() bool { return len(a.ballot.raft()) == 2 && a.passes("station2") && b.passes("station1") })
 	if err := b.Remove(t.Context(), "station1"); err != nil {
 		t.Fatal(err)
 	}
-	b.until("it leads alone", func() bool { return b.Health().OK && len(a.ballot.votes()) == 1 && len(b.Members().Members) == 1 })
+	b.until("it leads alone", func() bool { return b.Health().OK && len(a.ballot.raft()) == 1 && len(b.Members().Members) == 1 })
 }
 
 // TestConnectionsOfPlugins: they call each other by their seats.
@@ -64,7 +64,7 @@ func TestConnectionsOfPlugins(t *testing.T) {
 	a := found(t)
 	b := a.join()
 	a.until("they reach each other", func() bool { return a.passes("station2") })
-	conn, err := a.plugin.open.Network.Dial(t.Context(), b.me.Seat)
+	conn, err := a.plugin.open.Network.Dial(t.Context(), b.me.VoterID)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -79,9 +79,9 @@ func TestConnectionsOfPlugins(t *testing.T) {
 	if _, err := io.ReadFull(there, got); err != nil || string(got) != "vote" {
 		t.Errorf("%q arrives, %v", got, err)
 	}
-	for _, seat := range []string{"station2.00000000", "station7.00000000"} {
-		if _, err := a.plugin.open.Network.Dial(t.Context(), seat); err == nil {
-			t.Errorf("there is a connection to %s, which nobody has", seat)
+	for _, voterID := range []string{"station2.00000000", "station7.00000000"} {
+		if _, err := a.plugin.open.Network.Dial(t.Context(), voterID); err == nil {
+			t.Errorf("there is a connection to %s, which nobody has", voterID)
 		}
 	}
 }
@@ -93,12 +93,12 @@ func TestNeverCatchesUp(t *testing.T) {
 	b := a.join()
 	b.until("it follows", func() bool { return b.status(t.Context()).Follows })
 	a.ballot.mu.Lock()
-	a.ballot.deaf[b.me.Seat] = true
+	a.ballot.deaf[b.me.VoterID] = true
 	a.ballot.mu.Unlock()
 	b.until("it gets a new seat", func() bool {
 		b.skew.Add(int64(time.Hour)) // again and again: it may have seen a moment ago that it follows
 		select {
-		case <-b.Again():
+		case <-b.RestartNeeded():
 			return true
 		default:
 			return false

@@ -12,7 +12,7 @@ import (
 )
 
 // Objects move all at once, and only their new home can begin, once and in the newest epoch.
-func TestMoveAndBegin(t *testing.T) {
+func TestMoveAndStartEpoch(t *testing.T) {
 	shared := clustertest.NewMemory()
 	a, b := open(t, shared, "s1"), open(t, shared, "s2")
 	objects := []id.Object{"o1", "o2", "o3"}
@@ -21,60 +21,60 @@ func TestMoveAndBegin(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if l, known := a.Line("o1"); !known || l.Home != "s1" || !l.Open() {
+	if l, known := a.Ownership("o1"); !known || l.Home != "s1" || !l.IsOpen() {
 		t.Fatalf("a new object: %+v", l)
 	}
 	if err := b.Sync(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := b.LinesChanged(t.Context()); err != nil {
+	if _, err := b.OwnershipChanges(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if err := b.Move(t.Context(), map[id.Object]id.Station{"o1": "s2", "o2": "s2", "nobody": "s2"}); err != nil {
 		t.Fatal(err)
 	}
-	if changed, err := b.LinesChanged(t.Context()); err != nil || !slices.Equal(slices.Sorted(slices.Values(changed)), objects[:2]) {
+	if changed, err := b.OwnershipChanges(t.Context()); err != nil || !slices.Equal(slices.Sorted(slices.Values(changed)), objects[:2]) {
 		t.Errorf("changed are %v, %v", changed, err)
 	}
-	if lines := b.Lines(); len(lines) != 3 || lines["o1"].Home != "s2" || lines["o1"].Open() || lines["o1"].Since == 0 || lines["o3"].Home != "s1" {
+	if lines := b.Ownerships(); len(lines) != 3 || lines["o1"].Home != "s2" || lines["o1"].IsOpen() || lines["o1"].Since == 0 || lines["o3"].Home != "s1" {
 		t.Errorf("the lines are %+v", lines)
 	}
-	if n := b.Unbegun(); len(n) != 1 || n["s2"] != 2 {
+	if n := b.PendingTakeovers(); len(n) != 1 || n["s2"] != 2 {
 		t.Errorf("objects that nobody runs yet: %v", n)
 	}
-	start := lineage.Start{Epoch: 2, After: 1}
+	start := lineage.EpochStart{Epoch: 2, After: 1}
 	if err := a.Sync(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.Begin(t.Context(), map[id.Object]lineage.Start{"o1": start}); !errs.Is(err, errs.Conflict) {
+	if err := a.StartEpochs(t.Context(), map[id.Object]lineage.EpochStart{"o1": start}); !errs.Is(err, errs.Conflict) {
 		t.Errorf("the former home begins: %v", err)
 	}
-	if err := b.Begin(t.Context(), map[id.Object]lineage.Start{"o1": {Epoch: 1}, "o2": start}); !errs.Is(err, errs.Conflict) {
+	if err := b.StartEpochs(t.Context(), map[id.Object]lineage.EpochStart{"o1": {Epoch: 1}, "o2": start}); !errs.Is(err, errs.Conflict) {
 		t.Errorf("an earlier epoch is begun: %v", err)
 	}
-	one, _ := b.Line("o1")
-	two, _ := b.Line("o2")
-	if one.Open() || !two.Open() || two.Begun != 2 {
+	one, _ := b.Ownership("o1")
+	two, _ := b.Ownership("o2")
+	if one.IsOpen() || !two.IsOpen() || two.StartedEpoch != 2 {
 		t.Errorf("the lines are %+v and %+v", one, two)
 	}
 }
 
 // The next life of an object goes on with later epochs, so that no old copy looks like a new one.
-func TestLineOfNextLife(t *testing.T) {
+func TestOwnershipOfNextIncarnation(t *testing.T) {
 	a := open(t, clustertest.NewMemory(), "s1")
 	for life := range uint64(3) {
 		s, err := a.Publish(t.Context(), registry.Edit{Object: "o", Base: life, Version: version(string(rune('a' + life)))})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if l, known := a.Line("o"); !known || l.Epoch != life+1 || !l.Open() {
+		if l, known := a.Ownership("o"); !known || l.Epoch != life+1 || !l.IsOpen() {
 			t.Errorf("life %d: %+v", life+1, l)
 		}
 		if err := a.Delete(t.Context(), "o", s.Version.Number); err != nil {
 			t.Fatal(err)
 		}
-		if _, known := a.Line("o"); known || len(a.Lines()) != 0 || len(a.Homes()) != 0 {
-			t.Errorf("a deleted object has a home: %v", a.Homes())
+		if _, known := a.Ownership("o"); known || len(a.Ownerships()) != 0 || len(a.HomeCounts()) != 0 {
+			t.Errorf("a deleted object has a home: %v", a.HomeCounts())
 		}
 	}
 }

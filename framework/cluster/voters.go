@@ -11,44 +11,44 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// mostVoters is how many stations vote where that many follow the leader. Otherwise one votes:
+// maxVoters is how many stations vote where that many follow the leader. Otherwise one votes:
 // of two, either one could stop the other.
-const mostVoters = 3
+const maxVoters = 3
 
-// followTime is how long a station may take to follow a leader that it hears.
-const followTime = 10 * time.Minute
+// followTimeout is how long a station may take to follow a leader that it hears.
+const followTimeout = 10 * time.Minute
 
-// seat has the votes follow the registry, if this station leads.
-func (n *Node) seat(ctx context.Context) error {
-	votes := n.status(ctx)
-	if !votes.Leads {
+// reconcileVoters has the votes follow the registry, if this station leads.
+func (n *Node) reconcileVoters(ctx context.Context) error {
+	raft := n.status(ctx)
+	if !raft.Leads {
 		return nil
 	}
 	stations := n.Registry.Stations()
 	for _, s := range stations {
-		if _, seated := votes.Seats[s.Seat]; !seated {
+		if _, seated := raft.Seats[s.VoterID]; !seated {
 			n.log.Info("a station takes part in the cluster", "station", s.ID, "at", s.Address)
-			if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.Seat}); err != nil {
+			if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID}); err != nil {
 				return err
 			}
 		}
 	}
-	if err := n.clear(ctx, votes); err != nil {
+	if err := n.removeStaleVoters(ctx, raft); err != nil {
 		return err
 	}
 	if err := n.Registry.RaiseFormat(ctx); err != nil {
 		return err
 	}
-	return n.vote(ctx, votes, stations)
+	return n.assignVotes(ctx, raft, stations)
 }
 
-// clear removes seats of stations that were removed, or have another one now.
-func (n *Node) clear(ctx context.Context, votes cluster.Status) error {
+// removeStaleVoters removes seats of stations that were removed, or have another one now.
+func (n *Node) removeStaleVoters(ctx context.Context, raft cluster.Status) error {
 	unused := func() (seats []string) {
 		stations := n.Registry.Stations()
-		for seat := range votes.Seats {
-			if seat != n.me.Seat && !slices.ContainsFunc(stations, func(s registry.Station) bool { return s.Seat == seat }) {
-				seats = append(seats, seat)
+		for voterID := range raft.Seats {
+			if voterID != n.me.VoterID && !slices.ContainsFunc(stations, func(s registry.Station) bool { return s.VoterID == voterID }) {
+				seats = append(seats, voterID)
 			}
 		}
 		return seats
@@ -59,26 +59,26 @@ func (n *Node) clear(ctx context.Context, votes cluster.Status) error {
 	if err := n.Registry.Sync(ctx); err != nil { // one who leads since a moment may not know the newest stations
 		return err
 	}
-	for _, seat := range unused() {
-		if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: seat, Remove: true}); err != nil {
+	for _, voterID := range unused() {
+		if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: voterID, Remove: true}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// vote has one station vote, or three. Nobody loses a vote for being silent: who removes voters by
+// assignVotes has one station vote, or three. Nobody loses a vote for being silent: who removes voters by
 // a rule removes a majority one day.
-func (n *Node) vote(ctx context.Context, votes cluster.Status, stations []registry.Station) error {
+func (n *Node) assignVotes(ctx context.Context, raft cluster.Status, stations []registry.Station) error {
 	var voters, others []registry.Station
 	for _, s := range stations {
-		if votes.Seats[s.Seat] {
+		if raft.Seats[s.VoterID] {
 			voters = append(voters, s)
-		} else if s.Seat != n.me.Seat {
+		} else if s.VoterID != n.me.VoterID {
 			others = append(others, s)
 		}
 	}
-	missing := mostVoters - len(voters)
+	missing := maxVoters - len(voters)
 	if missing <= 0 {
 		return nil
 	}
@@ -88,16 +88,16 @@ func (n *Node) vote(ctx context.Context, votes cluster.Status, stations []regist
 	if len(others) >= missing {
 		for _, s := range others[:missing] {
 			n.log.Info("a station votes from now on", "station", s.ID)
-			if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.Seat, Votes: true}); err != nil {
+			if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID, Votes: true}); err != nil {
 				return err
 			}
 		}
 		return nil
 	}
 	for _, s := range voters {
-		if s.Seat != n.me.Seat {
+		if s.VoterID != n.me.VoterID {
 			n.log.Info("a station votes no more, since there is no third one to vote", "station", s.ID)
-			return n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.Seat})
+			return n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID})
 		}
 	}
 	return nil
@@ -106,15 +106,15 @@ func (n *Node) vote(ctx context.Context, votes cluster.Status, stations []regist
 // catchUp takes another seat for a plugin that hears the leader and never gets there: raft may
 // send a station with a conflicting entry snapshots for ever (hashicorp/raft issue 697).
 func (n *Node) catchUp(ctx context.Context) {
-	votes := n.status(ctx)
-	if votes.Follows || votes.Leader == "" {
+	raft := n.status(ctx)
+	if raft.Follows || raft.Leader == "" {
 		n.followed = n.opts.now()
 	}
-	if n.opts.now().Sub(n.followed) < followTime {
+	if n.opts.now().Sub(n.followed) < followTimeout {
 		return
 	}
 	if o := n.leader(ctx); o != nil {
-		n.log.Warn("this station does not catch up with the cluster and asks for a new seat", "after", followTime)
+		n.log.Warn("this station does not catch up with the cluster and asks for a new seat", "after", followTimeout)
 		n.followed = n.opts.now()
 		n.rejoin(o)
 	}
@@ -123,14 +123,14 @@ func (n *Node) catchUp(ctx context.Context) {
 // follows asks a station whether it could vote now. That it answered lately is no ground: one
 // that is dead, or that answers here and does not hear the leader, would stop the cluster.
 func (n *Node) follows(ctx context.Context, station id.Station) bool {
-	o := n.other(station)
+	o := n.peer(station)
 	if o == nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, helloEvery)
+	ctx, cancel := context.WithTimeout(ctx, heartbeatInterval)
 	defer cancel()
-	var h hello
-	return o.ask(ctx, "/hello", n.hello(ctx, o), &h) == nil && h.Follows
+	var h heartbeat
+	return o.request(ctx, "/hello", n.heartbeat(ctx, o), &h) == nil && h.Follows
 }
 
 // Remove removes a station from the cluster for good. Others take over its objects, of a station that answers before it
@@ -140,32 +140,32 @@ func (n *Node) Remove(ctx context.Context, station id.Station) error {
 		return errs.New(errs.Conflict, "own_station", "A station does not remove itself; ask another one to remove %q.", station)
 	}
 	if slices.Contains(n.Active(), station) {
-		if err := n.empty(ctx, station); err != nil {
+		if err := n.evacuate(ctx, station); err != nil {
 			return err
 		}
 	}
 	if o := n.leader(ctx); o != nil && o.id == station {
-		if err := o.askRegistry(ctx, "/yield", struct{}{}, &struct{}{}); err != nil {
+		if err := o.requestRegistry(ctx, "/yield", struct{}{}, &struct{}{}); err != nil {
 			return err
 		}
 	}
 	return n.Registry.RemoveStation(ctx, station)
 }
 
-// yield has another station lead, which asks for it.
-func (n *Node) yield(ctx context.Context, to id.Station, _ struct{}) (struct{}, error) {
-	votes := n.status(ctx)
-	if !votes.Leads {
+// transferLeadership has another station lead, which asks for it.
+func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}) (struct{}, error) {
+	raft := n.status(ctx)
+	if !raft.Leads {
 		return struct{}{}, nil
 	}
 	s, _ := n.Registry.Station(to)
-	if !votes.Seats[s.Seat] {
+	if !raft.Seats[s.VoterID] {
 		if !n.follows(ctx, to) {
 			return struct{}{}, errs.New(errs.Unavailable, "", "The station %q does not follow the leader yet; try again.", to)
 		}
-		if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.Seat, Votes: true}); err != nil {
+		if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID, Votes: true}); err != nil {
 			return struct{}{}, err
 		}
 	}
-	return struct{}{}, n.opts.Plugin.Seat(ctx, cluster.Seat{ID: n.me.Seat, Remove: true})
+	return struct{}{}, n.opts.Plugin.Seat(ctx, cluster.Seat{ID: n.me.VoterID, Remove: true})
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// readCopy reads the copy of an earlier run; there may be none.
-func readCopy(file string) (n cluster.News, err error) {
+// readCache reads the copy of an earlier run; there may be none.
+func readCache(file string) (n cluster.News, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
 		return n, nil
@@ -32,8 +32,8 @@ func readCopy(file string) (n cluster.News, err error) {
 	return n, nil
 }
 
-// keepCopy writes the copy after changes, and once more when ctx ends.
-func (r *Registry) keepCopy(ctx context.Context) {
+// persistLoop writes the copy after changes, and once more when ctx ends.
+func (r *Registry) persistLoop(ctx context.Context) {
 	for {
 		r.mu.RLock()
 		revision, newer := r.revision, r.newer
@@ -47,7 +47,7 @@ func (r *Registry) keepCopy(ctx context.Context) {
 		select {
 		case <-newer:
 			select {
-			case <-time.After(writeEvery):
+			case <-time.After(persistInterval):
 			case <-ctx.Done():
 			}
 		case <-ctx.Done():
@@ -55,9 +55,9 @@ func (r *Registry) keepCopy(ctx context.Context) {
 	}
 }
 
-// KeepHome returns once the copy on disk has the home of an object. A station must not store an
+// PersistHome returns once the copy on disk has the home of an object. A station must not store an
 // object before: after a crash it would not know the home, and run the object itself.
-func (r *Registry) KeepHome(object id.Object) error {
+func (r *Registry) PersistHome(object id.Object) error {
 	r.mu.RLock()
 	revision := r.items[homeKey+string(object)].Revision
 	r.mu.RUnlock()
@@ -94,10 +94,10 @@ func (r *Registry) Snapshot() cluster.News {
 	return cluster.News{Revision: r.revision, Items: maps.Clone(r.items)}
 }
 
-// WriteCopy writes the copy with which a station begins that has just joined: now is a member's Snapshot. Before is one
+// WriteCache writes the copy with which a station begins that has just joined: now is a member's Snapshot. Before is one
 // of a registry that this station followed until then. That one's revisions mean nothing any more, and neither do its
 // stations, but what it says of objects holds until the other registry says something else.
-func WriteCopy(file string, now, before cluster.News) error {
+func WriteCache(file string, now, before cluster.News) error {
 	n := cluster.News{Revision: now.Revision, Items: make(map[string]cluster.Item, len(now.Items))}
 	for key, item := range before.Items {
 		if kind, _, _ := strings.Cut(key, "/"); slices.Contains([]string{homeKey, sourceKey}, kind+"/") {
@@ -108,9 +108,9 @@ func WriteCopy(file string, now, before cluster.News) error {
 	return writeFile(file, n)
 }
 
-// TakeMissing gives the objects of which before, an earlier Snapshot of this station, has a source that now has lost.
+// ExtractMissing gives the objects of which before, an earlier Snapshot of this station, has a source that now has lost.
 // It takes those sources out of before: what this station has stored of them is brought in again, see Adopt.
-func TakeMissing(before, now cluster.News) (objects []id.Object) {
+func ExtractMissing(before, now cluster.News) (objects []id.Object) {
 	for key, item := range before.Items {
 		object, is := strings.CutPrefix(key, sourceKey)
 		if !is {

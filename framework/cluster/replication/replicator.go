@@ -29,12 +29,12 @@ import (
 
 // Registry says who runs each object. *registry.Registry is one.
 type Registry interface {
-	Line(object id.Object) (lineage.Line, bool)
-	Lines() map[id.Object]lineage.Line
+	Ownership(object id.Object) (lineage.Ownership, bool)
+	Ownerships() map[id.Object]lineage.Ownership
 	Stations() []registry.Station
-	LinesChanged(ctx context.Context) ([]id.Object, error)
+	OwnershipChanges(ctx context.Context) ([]id.Object, error)
 	Sync(ctx context.Context) error
-	Begin(ctx context.Context, starts map[id.Object]lineage.Start) error
+	StartEpochs(ctx context.Context, starts map[id.Object]lineage.EpochStart) error
 }
 
 // Dispatch writes and reads the objects of this station. *dispatch.Dispatcher is one.
@@ -42,8 +42,8 @@ type Dispatch interface {
 	Open(object id.Object, epoch uint64)
 	Yield(ctx context.Context, object id.Object) (kernel.Tip, error)
 	Tip(ctx context.Context, object id.Object) (kernel.Tip, error)
-	Store(ctx context.Context, object id.Object, before lineage.Place, c storage.Commit) error
-	Part(ctx context.Context, object id.Object, since kernel.Tip, most int) (kernel.Part, error)
+	Store(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error
+	Part(ctx context.Context, object id.Object, since kernel.Tip, limit int) (kernel.Part, error)
 	Reset(ctx context.Context, object id.Object) error
 	Join(ctx context.Context, object id.Object, b kernel.Branch) (joined bool, err error)
 }
@@ -61,8 +61,8 @@ type Store interface {
 
 // Peers are the other stations. *cluster.Node is one.
 type Peers interface {
-	// Ask asks a station one of its Questions. A []byte travels as it is, all else as JSON.
-	Ask(ctx context.Context, to id.Station, path string, question, answer any) error
+	// Request asks a station one of its Questions. A []byte travels as it is, all else as JSON.
+	Request(ctx context.Context, to id.Station, path string, request, response any) error
 	// Active gives the stations that answer.
 	Active() []id.Station
 	// Fetch reads a file of a station's copy. Reading fails if the bytes have another hash.
@@ -84,62 +84,62 @@ type Options struct {
 	Finishing func(id.Object) bool
 }
 
-// Copies are those of all objects on this station, and what the other stations lack of them. Its
+// Replicator are those of all objects on this station, and what the other stations lack of them. Its
 // methods are safe for concurrent use.
-type Copies struct {
+type Replicator struct {
 	Options
 	branches, pulling, writing locks // of objects; who needs several takes them in this order
-	starts                     batch[lineage.Start, struct{}]
-	begins                     singleflight.Group // of objects whose epochs are being begun
+	starts                     batch[lineage.EpochStart, struct{}]
+	starting                   singleflight.Group // of objects whose epochs are being begun
 
 	renaming        sync.Mutex    // keeps a listing of Folder from missing a file that is being renamed
 	branchWork      chan struct{} // see wakeBranches
 	copyingConflict atomic.Bool   // the station is not ready meanwhile
 
-	current chan struct{}   // closed when the registry here has what was decided before Run began, see sync
-	running chan struct{}   // closed when Run has begun, as are
-	ctx     context.Context //nolint:containedctx // Run's, for what goes on when who asked for it is gone
-	began   time.Time
-	tasks   sync.WaitGroup
+	current   chan struct{}   // closed when the registry here has what was decided before Run began, see sync
+	running   chan struct{}   // closed when Run has begun, as are
+	ctx       context.Context //nolint:containedctx // Run's, for what goes on when who asked for it is gone
+	startedAt time.Time
+	tasks     sync.WaitGroup
 
-	mu      sync.Mutex
-	objects map[id.Object]*object
-	changes uint64 // counts commits of objects that are open here, from 1: an item with positions has it
-	queues  map[id.Station]*queue
-	pulls   pulls
-	asking  map[id.Station]*batch[uint64, map[id.Object]lineage.Place]
-	silent  map[id.Station]time.Time // when stations that are not active were asked in vain last, see ask
-	heard   map[id.Station]bool      // active stations that have told the positions of all their objects
-	joined  model.Copying
+	mu           sync.Mutex
+	objects      map[id.Object]*object
+	changes      uint64 // counts commits of objects that are open here, from 1: an item with positions has it
+	queues       map[id.Station]*queue
+	pulls        pulls
+	yieldBatches map[id.Station]*batch[uint64, map[id.Object]lineage.CommitID]
+	unreachable  map[id.Station]time.Time // when stations that are not active were asked in vain last, see ask
+	heard        map[id.Station]bool      // active stations that have told the positions of all their objects
+	syncProgress model.Copying
 
 	compared bool // all active stations have been heard since the start
 }
 
 // object is what is known of this station's copy of an object.
 type object struct {
-	at      lineage.Place
-	runs    string // as the other stations were told
-	known   bool   // at is right; else the copy was never looked at
-	open    bool   // this station is the home and has begun the epoch
-	epoch   uint64 // that it has begun
-	yielded uint64 // the latest epoch for which a home has asked this station to stop; it takes no commits of earlier ones
-	change  uint64 // the value of Copies.changes at its last commit here
-	saved   bool   // begin has saved a branch, see wakeIfSaved
+	at       lineage.CommitID
+	sessions string // as the other stations were told
+	known    bool   // at is right; else the copy was never looked at
+	open     bool   // this station is the home and has begun the epoch
+	epoch    uint64 // that it has begun
+	yielded  uint64 // the latest epoch for which a home has asked this station to stop; it takes no commits of earlier ones
+	change   uint64 // the value of Copies.changes at its last commit here
+	saved    bool   // begin has saved a branch, see wakeIfSaved
 }
 
 // New gives the Copies of a station. Nothing is sent, asked or begun before Run.
-func New(o Options) *Copies {
-	c := &Copies{
+func New(o Options) *Replicator {
+	c := &Replicator{
 		Options: o, current: make(chan struct{}), running: make(chan struct{}), changes: 1, objects: map[id.Object]*object{}, queues: map[id.Station]*queue{},
-		asking: map[id.Station]*batch[uint64, map[id.Object]lineage.Place]{}, silent: map[id.Station]time.Time{}, heard: map[id.Station]bool{},
+		yieldBatches: map[id.Station]*batch[uint64, map[id.Object]lineage.CommitID]{}, unreachable: map[id.Station]time.Time{}, heard: map[id.Station]bool{},
 		pulls: pulls{wanted: map[id.Object]*wanted{}, behind: map[id.Station]int{}},
 	}
 	c.branchWork = make(chan struct{}, 1)
 	c.pulls.more = sync.NewCond(&c.mu)
-	c.starts.do = func(ctx context.Context, starts map[id.Object]lineage.Start) (struct{}, error) {
-		ctx, cancel := context.WithTimeout(ctx, registryTime)
+	c.starts.do = func(ctx context.Context, starts map[id.Object]lineage.EpochStart) (struct{}, error) {
+		ctx, cancel := context.WithTimeout(ctx, registryTimeout)
 		defer cancel()
-		return struct{}{}, o.Registry.Begin(ctx, starts)
+		return struct{}{}, o.Registry.StartEpochs(ctx, starts)
 	}
 	return c
 }
@@ -147,25 +147,25 @@ func New(o Options) *Copies {
 const (
 	// tick is how often positions are told and failed attempts repeated.
 	tick = time.Second
-	// registryTime is how long a change of the registry may take.
-	registryTime = 10 * time.Second
-	// syncTime is how long a station that starts waits for a leader.
-	syncTime = 3 * time.Second
+	// registryTimeout is how long a change of the registry may take.
+	registryTimeout = 10 * time.Second
+	// syncTimeout is how long a station that starts waits for a leader.
+	syncTimeout = 3 * time.Second
 )
 
 // Run sends, asks and begins until ctx ends. It gives an error if storage cannot list its objects.
-func (c *Copies) Run(ctx context.Context) error {
+func (c *Replicator) Run(ctx context.Context) error {
 	boot := c.boot(ctx)
-	if err := c.list(ctx, false); err != nil {
+	if err := c.scanReplicas(ctx, false); err != nil {
 		return err
 	}
 	c.removeDrafts()
-	c.ctx, c.began = ctx, time.Now()
+	c.ctx, c.startedAt = ctx, time.Now()
 	close(c.running)
 	c.tasks.Go(c.sync)
 	c.tasks.Go(c.follow)
 	c.tasks.Go(c.maintainBranches)
-	for range pullsAtOnce {
+	for range maxConcurrentPulls {
 		c.tasks.Go(c.catchUp)
 	}
 	for every := time.NewTicker(tick); ctx.Err() == nil; {
@@ -175,7 +175,7 @@ func (c *Copies) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-every.C:
 		}
-		if now := c.boot(ctx); now != 0 && now != boot && c.list(ctx, true) == nil { // it may have commits of which it did not say so
+		if now := c.boot(ctx); now != 0 && now != boot && c.scanReplicas(ctx, true) == nil { // it may have commits of which it did not say so
 			boot = now
 		}
 	}
@@ -188,17 +188,17 @@ func (c *Copies) Run(ctx context.Context) error {
 
 // sync has the registry here catch up after a start. It may lack that an object has moved: after a power
 // cut at all stations two homes would write. Without a leader the station goes on with what it knows.
-func (c *Copies) sync() {
+func (c *Replicator) sync() {
 	defer close(c.current)
-	ctx, cancel := context.WithTimeout(c.ctx, syncTime)
+	ctx, cancel := context.WithTimeout(c.ctx, syncTimeout)
 	defer cancel()
 	for ctx.Err() == nil && c.Registry.Sync(ctx) != nil {
-		pause(ctx, yieldTime)
+		pause(ctx, yieldTimeout)
 	}
 }
 
 // boot is that of storage, 0 while it does not answer.
-func (c *Copies) boot(ctx context.Context) uint64 {
+func (c *Replicator) boot(ctx context.Context) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, tick)
 	defer cancel()
 	b, err := c.Store.Boot(ctx)
@@ -208,9 +208,9 @@ func (c *Copies) boot(ctx context.Context) uint64 {
 	return b.Number
 }
 
-// list notes how far the copies are that this station has. Once it runs, that is again, only open objects that are further
+// scanReplicas notes how far the copies are that this station has. Once it runs, that is again, only open objects that are further
 // than was known count: the others are told.
-func (c *Copies) list(ctx context.Context, again bool) error {
+func (c *Replicator) scanReplicas(ctx context.Context, again bool) error {
 	for q := (storage.ObjectsQuery{Limit: storage.MaxPage}); ; {
 		page, err := c.Store.Objects(ctx, q)
 		if err != nil {
@@ -236,7 +236,7 @@ func (c *Copies) list(ctx context.Context, again bool) error {
 }
 
 // object gives what is known of an object. The caller holds c.mu.
-func (c *Copies) object(name id.Object) *object {
+func (c *Replicator) object(name id.Object) *object {
 	o := c.objects[name]
 	if o == nil {
 		o = &object{}
@@ -245,16 +245,16 @@ func (c *Copies) object(name id.Object) *object {
 	return o
 }
 
-// look gives what is known of an object now.
-func (c *Copies) look(name id.Object) object {
+// objectState gives what is known of an object now.
+func (c *Replicator) objectState(name id.Object) object {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return *c.object(name)
 }
 
-// Questions are what other stations ask, see cluster.Answers.
-func (c *Copies) Questions() map[string]cluster.Question {
-	all := map[string]cluster.Question{
+// Handlers are what other stations ask, see cluster.Service.
+func (c *Replicator) Handlers() map[string]cluster.Handler {
+	all := map[string]cluster.Handler{
 		storePath:     c.store,
 		positionsPath: cluster.Typed(c.positions),
 		yieldPath:     cluster.Typed(c.yield),
@@ -265,14 +265,14 @@ func (c *Copies) Questions() map[string]cluster.Question {
 		applyPath:     cluster.Typed(c.applyConflict),
 		resolvedPath:  cluster.Typed(c.receiveTombstones),
 	}
-	for path, answer := range all {
-		all[path] = func(ctx context.Context, from id.Station, question []byte) (any, error) {
+	for path, response := range all {
+		all[path] = func(ctx context.Context, from id.Station, request []byte) (any, error) {
 			select {
 			case <-c.running: // before that nobody knows which copies are here
-			case <-time.After(yieldTime):
+			case <-time.After(yieldTimeout):
 				return nil, errs.New(errs.Unavailable, "", "The station %q has just been started; ask again.", c.Station)
 			}
-			return answer(ctx, from, question)
+			return response(ctx, from, request)
 		}
 	}
 	return all

@@ -79,7 +79,7 @@ func TestStationHangs(t *testing.T) {
 		began <- struct{}{}
 		<-ctx.Done()
 	}
-	b.answer(func(_ http.ResponseWriter, r *http.Request) { wait(r.Context()) }, func(ctx context.Context, _ model.Call) (model.Result, error) {
+	b.response(func(_ http.ResponseWriter, r *http.Request) { wait(r.Context()) }, func(ctx context.Context, _ model.Call) (model.Result, error) {
 		wait(ctx)
 		return model.Result{}, nil
 	})
@@ -87,7 +87,7 @@ func TestStationHangs(t *testing.T) {
 
 	outcomes := make(chan error, 2)
 	go func() {
-		outcomes <- a.Pass(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2")
+		outcomes <- a.ForwardHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2")
 	}()
 	go func() {
 		_, err := a.Forward(context.Background(), "station2", model.Call{})
@@ -116,7 +116,7 @@ func TestLeaving(t *testing.T) {
 	b := a.join()
 	began, end := make(chan struct{}), make(chan struct{})
 	var later atomic.Bool
-	b.answer(func(w http.ResponseWriter, _ *http.Request) {
+	b.response(func(w http.ResponseWriter, _ *http.Request) {
 		if !later.Swap(true) {
 			close(began)
 			<-end
@@ -124,13 +124,13 @@ func TestLeaving(t *testing.T) {
 		_, _ = io.WriteString(w, "done")
 	}, nil)
 	a.until("they reach each other", a.reaches("station2"))
-	answer := make(chan string)
+	response := make(chan string)
 	go func() {
 		w := httptest.NewRecorder()
-		if err := a.Pass(w, httptest.NewRequest(http.MethodGet, "/", nil), "station2"); err != nil {
+		if err := a.ForwardHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil), "station2"); err != nil {
 			t.Error(err)
 		}
-		answer <- w.Body.String()
+		response <- w.Body.String()
 	}()
 	<-began
 	closed := make(chan struct{})
@@ -139,21 +139,21 @@ func TestLeaving(t *testing.T) {
 		close(closed)
 	}()
 	a.until("it gets nothing more", func() bool {
-		return errs.Is(a.Pass(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2"), errs.Unavailable)
+		return errs.Is(a.ForwardHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2"), errs.Unavailable)
 	})
 	close(end)
-	if got := <-answer; got != "done" {
+	if got := <-response; got != "done" {
 		t.Errorf("the request that it had gets %q", got)
 	}
 	<-closed
 }
 
-func TestAwaitOthers(t *testing.T) {
+func TestAwaitPeers(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b, c := a.join(), a.join()
 	a.until("the others are asked", func() bool {
-		a.AwaitOthers(t.Context(), "counter", 7)
+		a.AwaitPeers(t.Context(), "counter", 7)
 		return b.followed.Load() == 7 && c.followed.Load() == 7
 	})
 }
@@ -162,7 +162,7 @@ func TestLargeBodies(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b := a.join()
-	b.answer(func(w http.ResponseWriter, r *http.Request) {
+	b.response(func(w http.ResponseWriter, r *http.Request) {
 		all, err := io.ReadAll(r.Body)
 		if err != nil {
 			t.Error(err)
@@ -172,7 +172,7 @@ func TestLargeBodies(t *testing.T) {
 	a.until("they reach each other", a.reaches("station2"))
 	body := bytes.Repeat([]byte("0123456789abcdef"), 1<<17)
 	w := httptest.NewRecorder()
-	if err := a.Pass(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)), "station2"); err != nil || !bytes.Equal(w.Body.Bytes(), body) {
+	if err := a.ForwardHTTP(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(body)), "station2"); err != nil || !bytes.Equal(w.Body.Bytes(), body) {
 		t.Errorf("%d of %d bytes come back, %v", w.Body.Len(), len(body), err)
 	}
 	if res, err := a.Forward(t.Context(), "station2", model.Call{Body: body}); err != nil || !bytes.Equal(res.Body, body) {

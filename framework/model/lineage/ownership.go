@@ -35,56 +35,56 @@ func (p Position) Next() Position { return p + 1 }
 
 func (p Position) String() string { return fmt.Sprintf("%d/%d", p.Epoch(), p.Number()) }
 
-// Start is what a home tells the registry when it begins an epoch.
-type Start struct {
+// EpochStart is what a home tells the registry when it begins an epoch.
+type EpochStart struct {
 	Epoch uint64 // that begins
 	After uint64 // the epoch of the last commit of the home's copy
 }
 
-// Line is what the registry knows of an object's commits. A station may write only while it is the
+// Ownership is what the registry knows of an object's commits. A station may write only while it is the
 // home and the line is open.
-type Line struct {
-	Home  id.Station `json:"home"`
-	Epoch uint64     `json:"epoch"`
-	Begun uint64     `json:"begun"`           // the last epoch that its home has begun; in those after it nobody wrote
-	Born  uint64     `json:"born,omitempty"`  // copies from before that epoch are of an earlier life of the object
-	Since int64      `json:"since,omitempty"` // when Home got the object, in Unix milliseconds; only to be shown
+type Ownership struct {
+	Home         id.Station `json:"home"`
+	Epoch        uint64     `json:"epoch"`
+	StartedEpoch uint64     `json:"begun"`           // the last epoch that its home has begun; in those after it nobody wrote
+	FirstEpoch   uint64     `json:"born,omitempty"`  // copies from before that epoch are of an earlier life of the object
+	Since        int64      `json:"since,omitempty"` // when Home got the object, in Unix milliseconds; only to be shown
 }
 
 // New is the line of an object that has no commits yet, so that its home has nothing to ask for.
 // Before is the line of the object's earlier life, or the zero value.
-func New(home id.Station, before Line) Line {
-	l := Line{Home: home, Epoch: before.Epoch + 1, Begun: before.Epoch + 1}
+func New(home id.Station, before Ownership) Ownership {
+	l := Ownership{Home: home, Epoch: before.Epoch + 1, StartedEpoch: before.Epoch + 1}
 	if before.Epoch > 0 {
-		l.Born = l.Epoch
+		l.FirstEpoch = l.Epoch
 	}
 	return l
 }
 
-// Open reports whether the home has begun its epoch.
-func (l Line) Open() bool { return l.Epoch == l.Begun }
+// IsOpen reports whether the home has begun its epoch.
+func (l Ownership) IsOpen() bool { return l.Epoch == l.StartedEpoch }
 
 // MoveTo gives the object to a station, which then has to begin the next epoch. It may be the
 // home itself, if that one has lost commits.
-func (l Line) MoveTo(s id.Station) Line {
+func (l Ownership) MoveTo(s id.Station) Ownership {
 	l.Home = s
 	l.Epoch++
 	return l
 }
 
-// Begin opens the epoch of the home. It becomes a later one if the home's copy is ahead of a registry that has lost something.
-func (l Line) Begin(s Start) Line {
+// StartEpoch opens the epoch of the home. It becomes a later one if the home's copy is ahead of a registry that has lost something.
+func (l Ownership) StartEpoch(s EpochStart) Ownership {
 	l.Epoch = max(l.Epoch, s.After+1)
-	l.Begun = l.Epoch
+	l.StartedEpoch = l.Epoch
 	return l
 }
 
-// Touched are the names of what some commits changed or deleted.
-type Touched struct{ Keys, Files []string }
+// ChangeSet are the names of what some commits changed or deleted.
+type ChangeSet struct{ Keys, Files []string }
 
-// Joins reports whether a branch can be joined with the home's line: whether that one, since they
+// CanMerge reports whether a branch can be joined with the home's line: whether that one, since they
 // parted, has changed nothing that the branch changed too.
-func Joins(own, branch Touched) bool {
+func CanMerge(own, branch ChangeSet) bool {
 	return !overlap(own.Keys, branch.Keys) && !overlap(own.Files, branch.Files)
 }
 

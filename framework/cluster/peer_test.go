@@ -37,7 +37,7 @@ func TestThreeStations(t *testing.T) {
 			t.Errorf("the token is %q, %v", token, err)
 		}
 	}
-	a.until("three vote", func() bool { v := a.ballot.votes(); return v[a.me.Seat] && v[b.me.Seat] && v[c.me.Seat] })
+	a.until("three vote", func() bool { v := a.ballot.raft(); return v[a.me.VoterID] && v[b.me.VoterID] && v[c.me.VoterID] })
 	c.until("it is well", func() bool { return c.Health().OK })
 	if leader := c.Members().Leader; leader != "station1" {
 		t.Errorf("the leader is %q", leader)
@@ -61,7 +61,7 @@ func TestThreeStations(t *testing.T) {
 
 	b.Close()
 	a.until("a dead station is noticed", a.sees("station2", false))
-	err = a.Pass(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2")
+	err = a.ForwardHTTP(httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil), "station2")
 	if e, ok := errors.AsType[*errs.Error](err); !ok || e.Kind != errs.Unavailable || e.Code != "home_down" || !strings.Contains(e.Text(), `"station2"`) {
 		t.Errorf("a request to a dead station gives %v", err)
 	}
@@ -83,7 +83,7 @@ func TestNewAddresses(t *testing.T) {
 		return a.passes("station2") && a.passes("station3") && b.passes("station1") && b.passes("station3") && c.passes("station1") && c.passes("station2")
 	}
 	a.until("all reach each other", together)
-	a.until("three vote", func() bool { return len(a.ballot.votes()) == 3 })
+	a.until("three vote", func() bool { return len(a.ballot.raft()) == 3 })
 	for _, m := range all {
 		m.Close()
 	}
@@ -94,7 +94,7 @@ func TestNewAddresses(t *testing.T) {
 		b.settings.Join, c.settings.Join = a.port.Addr().String(), a.port.Addr().String()
 	}
 	a.until("all reach each other again", together)
-	a.ballot.lead(b.me.Seat)
+	a.ballot.lead(b.me.VoterID)
 	a.until("the registry has the new addresses", func() bool {
 		s, _ := a.Registry.Station("station3")
 		return s.Address == c.port.Addr().String()
@@ -139,7 +139,7 @@ func TestNoLeader(t *testing.T) {
 	if b.Health().OK || !a.passes("station2") || !b.passes("station1") {
 		t.Errorf("without a leader: %+v", b.Health())
 	}
-	a.ballot.lead(a.me.Seat)
+	a.ballot.lead(a.me.VoterID)
 	a.ballot.stuck.Store(true)
 	for _, m := range []*member{a, b} {
 		if err := m.Registry.Sync(t.Context()); !errs.Is(err, errs.Unknown) {
@@ -148,7 +148,7 @@ func TestNoLeader(t *testing.T) {
 	}
 	a.ballot.stuck.Store(false)
 	a.ballot.lead("")
-	time.AfterFunc(time.Second, func() { a.ballot.lead(a.me.Seat) })
+	time.AfterFunc(time.Second, func() { a.ballot.lead(a.me.VoterID) })
 	if err := b.Registry.Sync(t.Context()); err != nil {
 		t.Errorf("a change does not wait for the next leader: %v", err)
 	}
@@ -161,11 +161,11 @@ func TestClock(t *testing.T) {
 	b := a.join()
 	c := a.join()
 	a.until("all answer", func() bool {
-		return a.takesObjects("station2") && a.takesObjects("station3") && c.Health().OK
+		return a.acceptsObjects("station2") && a.acceptsObjects("station3") && c.Health().OK
 	})
 	c.skew.Store(int64(time.Hour))
-	a.until("it gets no objects", func() bool { return !a.takesObjects("station3") && !c.takesObjects("station3") })
-	if !a.takesObjects("station1") || !b.takesObjects("station2") || !a.Health().OK || c.Health().OK || !strings.Contains(c.Health().Problem, "clock") {
+	a.until("it gets no objects", func() bool { return !a.acceptsObjects("station3") && !c.acceptsObjects("station3") })
+	if !a.acceptsObjects("station1") || !b.acceptsObjects("station2") || !a.Health().OK || c.Health().OK || !strings.Contains(c.Health().Problem, "clock") {
 		t.Errorf("%+v, %+v", a.Health(), c.Health())
 	}
 }
