@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -18,11 +19,11 @@ import (
 func TestDev(t *testing.T) {
 	testenv.Long(t)
 	t.Parallel()
-	path, err := binary()
+	path, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
-	work, scripts := workFolder(t)
+	work, scripts := stationtest.WorkDir(t)
 	for _, end := range []syscall.Signal{syscall.SIGINT, syscall.SIGKILL} {
 		cmd := exec.Command(path, "dev", "-n", "3", "--data", "here")
 		cmd.Dir = work
@@ -33,31 +34,31 @@ func TestDev(t *testing.T) {
 		}
 		version := map[syscall.Signal]string{syscall.SIGINT: `"version":1`, syscall.SIGKILL: `"version":2`}[end]
 		for _, url := range urls {
-			until(t, "the file is live at "+url, func() bool {
-				a := get(t.Context(), http.DefaultClient, url+"/objects/shared?source=true") // a call is answered by one of them for all
-				return strings.Contains(a.body, end.String()) && strings.Contains(a.body, version)
+			stationtest.Until(t, "the file is live at "+url, func() bool {
+				a := stationtest.Get(t.Context(), http.DefaultClient, url+"/objects/shared?source=true") // a call is answered by one of them for all
+				return strings.Contains(a.Body, end.String()) && strings.Contains(a.Body, version)
 			})
 		}
-		all, err := processes(d.cmd.Process.Pid)
+		all, err := stationtest.Children(d.Cmd.Process.Pid)
 		if err != nil || len(all) < 3 {
 			t.Fatalf("there are the processes %v, %v", all, err)
 		}
-		if err := d.signal(end); err != nil {
+		if err := d.Signal(end); err != nil {
 			t.Fatal(err)
 		}
-		<-d.done
-		if code := d.cmd.ProcessState.ExitCode(); end == syscall.SIGINT && code != 0 {
+		<-d.Done
+		if code := d.Cmd.ProcessState.ExitCode(); end == syscall.SIGINT && code != 0 {
 			t.Errorf("an interrupt gives the exit code %d", code)
 		}
 		for _, p := range all {
-			until(t, "all processes have ended", func() bool { return over(p.pid) })
+			stationtest.Until(t, "all processes have ended", func() bool { return stationtest.Exited(p.PID) })
 		}
 	}
 }
 
 // TestDevOfOne: a cluster may have one station. Its scripts read the variables that the settings name.
 func TestDevOfOne(t *testing.T) {
-	path, err := binary()
+	path, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,45 +66,45 @@ func TestDevOfOne(t *testing.T) {
 	cmd.Dir = t.TempDir()
 	cmd.Env = append(os.Environ(), "NAMED=what env names")
 	d, urls := launchDev(t, cmd, 1)
-	until(t, "the bundled objects answer", func() bool {
-		return get(t.Context(), http.DefaultClient, urls[0]+"/objects/tutorial_03_counter").status == http.StatusOK
+	stationtest.Until(t, "the bundled objects answer", func() bool {
+		return stationtest.Get(t.Context(), http.DefaultClient, urls[0]+"/objects/tutorial_03_counter").Status == http.StatusOK
 	})
-	if d.logs.String() != "" {
-		t.Errorf("a first start in an empty folder has more to say:\n%s", d.logs)
+	if d.Logs.String() != "" {
+		t.Errorf("a first start in an empty folder has more to say:\n%s", d.Logs)
 	}
 	script := filepath.Join(cmd.Dir, "dev", "station1", "data", "scripts", "named.lua")
 	if err := os.WriteFile(script, []byte(`function GET() return env.get("NAMED") end`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "its scripts read what the settings name", func() bool {
-		return strings.Contains(get(t.Context(), http.DefaultClient, urls[0]+"/objects/named").body, "what env names")
+	stationtest.Until(t, "its scripts read what the settings name", func() bool {
+		return strings.Contains(stationtest.Get(t.Context(), http.DefaultClient, urls[0]+"/objects/named").Body, "what env names")
 	})
-	if err := d.stop(); err != nil {
+	if err := d.Stop(); err != nil {
 		t.Error(err)
 	}
 }
 
 // launchDev runs a cluster of n stations until the test ends, and gives their addresses.
-func launchDev(t *testing.T, cmd *exec.Cmd, n int) (*running, []string) {
+func launchDev(t *testing.T, cmd *exec.Cmd, n int) (*stationtest.Process, []string) {
 	t.Helper()
-	d := &running{cmd: cmd, done: make(chan struct{}), logs: &lockedBuffer{}}
-	ready := &lockedBuffer{}
-	cmd.Stdout, cmd.Stderr = ready, d.logs
+	d := &stationtest.Process{Cmd: cmd, Done: make(chan struct{}), Logs: &stationtest.LockedBuffer{}}
+	ready := &stationtest.LockedBuffer{}
+	cmd.Stdout, cmd.Stderr = ready, d.Logs
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
 	go func() {
-		defer close(d.done)
+		defer close(d.Done)
 		_ = cmd.Wait() // how it ended is the tests' business
 	}()
 	t.Cleanup(func() {
-		d.kill()
+		d.Kill()
 		if t.Failed() {
-			t.Logf("dev wrote:\n%s", d.logs)
+			t.Logf("dev wrote:\n%s", d.Logs)
 		}
 	})
 	var urls []string
-	until(t, "all stations are ready", func() bool {
+	stationtest.Until(t, "all stations are ready", func() bool {
 		urls = nil
 		for _, m := range regexp.MustCompile(`is ready at (http://[0-9.:]+)`).FindAllStringSubmatch(ready.String(), -1) {
 			urls = append(urls, m[1])

@@ -2,13 +2,12 @@ package main_test
 
 import (
 	"bytes"
-	"context"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"mime/multipart"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -24,9 +23,73 @@ import (
 	"github.com/creack/pty"
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/scripts"
 	"github.com/dbbasic/station/sdk/testenv"
 )
+
+// scriptAwait polls, since a file that was saved is live a little later.
+func scriptAwait(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 3 {
+		ts.Fatalf("usage: await METHOD PATH PATTERN")
+	}
+	want, err := regexp.Compile("(?m)" + args[2])
+	ts.Check(err)
+	var last string
+	for end := time.Now().Add(stationtest.Patience); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+		last, err = exchange(args[0], ts.Getenv("URL")+args[1])
+		ts.Check(err)
+		if want.MatchString(last) {
+			return
+		}
+	}
+	ts.Fatalf("%s %s gave no %q, but at last\n%s", args[0], args[1], args[2], last)
+}
+
+func scriptWaitFile(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 1 || len(args) > 2 {
+		ts.Fatalf("usage: waitfile FILE [PATTERN]")
+	}
+	pattern, err := regexp.Compile("(?m)" + strings.Join(args[1:], ""))
+	ts.Check(err)
+	for end := time.Now().Add(stationtest.Patience); ; time.Sleep(5 * time.Millisecond) {
+		text, err := os.ReadFile(ts.MkAbs(args[0]))
+		if err == nil && pattern.Match(text) {
+			return
+		}
+		if time.Now().After(end) {
+			ts.Fatalf("%s does not match %s (%v): %s", args[0], pattern, err, text)
+		}
+	}
+}
+
+// exchange gives status, headers and body of an answer as one text.
+func exchange(method, url string) (string, error) {
+	req, err := http.NewRequest(method, url, nil)
+	if err != nil {
+		return "", err
+	}
+	resp, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = resp.Body.Close() }() // it was read to its end, or the connection is lost
+	body, err := io.ReadAll(resp.Body)
+	var header strings.Builder
+	_ = resp.Header.Write(&header) // to memory
+	return fmt.Sprintf("%d\n%s\n%s", resp.StatusCode, header.String(), body), err
+}
+
+// scriptMailServer is the command mailserver.
+func scriptMailServer(ts *testscript.TestScript, _ bool, args []string) {
+	refuse, err := strconv.Atoi(cmp.Or(append(args, "0")...))
+	ts.Check(err)
+	s, err := stationtest.StartMailServer(ts.MkAbs("mails"), refuse)
+	ts.Check(err)
+	ts.Defer(func() { ts.Check(s.Close()) })
+	ts.Setenv("STATION_SMTP", s.URL)
+	ts.Setenv("STATION_MAIL_FROM", "Shop <shop@example.com>")
+}
 
 // TestScripts runs testdata/script/*.txtar, each a session in a folder of its
 // own. A PATH such as //shop.localhost/cart is one of the site that the object shop is.
@@ -61,7 +124,7 @@ func TestScripts(t *testing.T) {
 // runScripts runs scripts; config, where there is one, is the text of the station.hcl
 // in the folder of each.
 func runScripts(t *testing.T, files []string, config string) {
-	path, err := binary()
+	path, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -71,7 +134,7 @@ func runScripts(t *testing.T, files []string, config string) {
 		Setup: func(env *testscript.Env) error {
 			env.Vars = append(env.Vars, "STATION="+path, "PATH="+filepath.Dir(path)+string(os.PathListSeparator)+os.Getenv("PATH"))
 			if config != "" {
-				if err := writeNew(filepath.Join(env.WorkDir, "station.hcl"), config); err != nil {
+				if err := stationtest.WriteNew(filepath.Join(env.WorkDir, "station.hcl"), config); err != nil {
 					return err
 				}
 			}
@@ -81,7 +144,7 @@ func runScripts(t *testing.T, files []string, config string) {
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
 			"serve": scriptServe, "halt": scriptHalt, "kill9": scriptKill, "http": scriptHTTP, "keep": scriptKeep, "upload": scriptUpload, "submit": scriptSubmit, "log": scriptLog, "await": scriptAwait, "waitfile": scriptWaitFile, "exits": scriptExits, "terminal": scriptTerminal, "mailserver": scriptMailServer,
 			"bolt": func(ts *testscript.TestScript, _ bool, args []string) {
-				text, err := boltText()
+				text, err := stationtest.BoltConfigText()
 				ts.Check(err)
 				ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(text), 0o600))
 			},
@@ -89,20 +152,10 @@ func runScripts(t *testing.T, files []string, config string) {
 	})
 }
 
-// writeNew writes a file that must not be there.
-func writeNew(path, text string) error {
-	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteString(text)
-	return errors.Join(err, f.Close())
-}
-
 type sessionKey struct{}
 
 // session is the station of one script; nil before serve.
-type session struct{ *running }
+type session struct{ *stationtest.Process }
 
 func sessionOf(ts *testscript.TestScript) *session {
 	s, ok := ts.Value(sessionKey{}).(*session)
@@ -117,7 +170,7 @@ func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 		ts.Fatalf("a station that must not start is run with: ! exec station serve")
 	}
 	s := sessionOf(ts)
-	if s.running != nil {
+	if s.Process != nil {
 		ts.Fatalf("a station runs already")
 	}
 	cmd := exec.Command(ts.Getenv("STATION"), append([]string{"serve", "--listen", "127.0.0.1:0"}, args...)...)
@@ -131,22 +184,22 @@ func scriptServe(ts *testscript.TestScript, neg bool, args []string) {
 	for _, name := range []string{"STATION_SMTP", "STATION_MAIL_FROM"} {
 		cmd.Env = append(cmd.Env, name+"="+ts.Getenv(name))
 	}
-	r, err := run(cmd)
+	r, err := stationtest.Run(cmd)
 	ts.Check(err)
-	s.running = r
+	s.Process = r
 	ts.Defer(func() {
-		r.kill()
-		ts.Logf("the station's log:\n%s", r.logs)
+		r.Kill()
+		ts.Logf("the station's log:\n%s", r.Logs)
 	})
-	ts.Setenv("URL", r.url)
-	ts.Setenv("ADDR", strings.TrimPrefix(r.url, "http://"))
-	ts.Setenv("DOOR", r.door)
+	ts.Setenv("URL", r.URL)
+	ts.Setenv("ADDR", strings.TrimPrefix(r.URL, "http://"))
+	ts.Setenv("DOOR", r.PublicURL)
 }
 
 func scriptHalt(ts *testscript.TestScript, _ bool, _ []string) {
 	s := sessionOf(ts)
-	ts.Check(s.stop())
-	s.running = nil
+	ts.Check(s.Stop())
+	s.Process = nil
 }
 
 func scriptKill(ts *testscript.TestScript, _ bool, args []string) {
@@ -155,18 +208,18 @@ func scriptKill(ts *testscript.TestScript, _ bool, args []string) {
 		ts.Fatalf("usage: kill9 kernel|PLUGIN")
 	}
 	if args[0] == "kernel" {
-		s.kill()
-		s.running = nil
+		s.Kill()
+		s.Process = nil
 		return
 	}
-	all, err := processes(s.cmd.Process.Pid)
+	all, err := stationtest.Children(s.Cmd.Process.Pid)
 	ts.Check(err)
-	pid, ok := plugins(all)[args[0]]
+	pid, ok := stationtest.Plugins(all)[args[0]]
 	if !ok {
-		ts.Fatalf("no plugin %q runs, only %v", args[0], slices.Sorted(maps.Keys(plugins(all))))
+		ts.Fatalf("no plugin %q runs, only %v", args[0], slices.Sorted(maps.Keys(stationtest.Plugins(all))))
 	}
 	ts.Check(syscall.Kill(pid, syscall.SIGKILL))
-	for end := time.Now().Add(patience); !over(pid); time.Sleep(2 * time.Millisecond) {
+	for end := time.Now().Add(stationtest.Patience); !stationtest.Exited(pid); time.Sleep(2 * time.Millisecond) {
 		if time.Now().After(end) {
 			ts.Fatalf("process %d is still there", pid)
 		}
@@ -246,17 +299,8 @@ func address(ts *testscript.TestScript, path string) string {
 	return "http://" + host + base[strings.LastIndexByte(base, ':'):] + "/" + rest
 }
 
-// newClient gives a client that finds every host name on this machine, as browsers do with those that end in .localhost.
-func newClient() *http.Client {
-	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		_, port, _ := net.SplitHostPort(address)
-		return (&net.Dialer{}).DialContext(ctx, network, "127.0.0.1:"+port)
-	}
-	return &http.Client{Timeout: patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
-}
-
 // send prints what a request gives.
-func send(ts *testscript.TestScript, req *http.Request) { show(ts, newClient(), req) }
+func send(ts *testscript.TestScript, req *http.Request) { show(ts, stationtest.LoopbackClient(), req) }
 
 func show(ts *testscript.TestScript, c *http.Client, req *http.Request) {
 	resp, err := c.Do(req)
@@ -329,14 +373,14 @@ func onATerminal() error {
 func scriptLog(ts *testscript.TestScript, neg bool, args []string) {
 	s := sessionOf(ts)
 	for _, want := range args {
-		found := func() bool { return strings.Contains(s.logs.String(), want) }
+		found := func() bool { return strings.Contains(s.Logs.String(), want) }
 		if neg {
 			if found() {
 				ts.Fatalf("the station's log has %q", want)
 			}
 			continue
 		}
-		for end := time.Now().Add(patience); !found(); time.Sleep(5 * time.Millisecond) {
+		for end := time.Now().Add(stationtest.Patience); !found(); time.Sleep(5 * time.Millisecond) {
 			if time.Now().After(end) {
 				ts.Fatalf("the station's log has no %q", want)
 			}

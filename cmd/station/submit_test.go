@@ -10,6 +10,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 	"golang.org/x/net/html"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
 // scriptSubmit does what a browser does for somebody who opens a page, fills in
@@ -22,7 +24,7 @@ func scriptSubmit(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	base, err := url.Parse(address(ts, args[0]))
 	ts.Check(err)
-	resp, err := newClient().Get(base.String())
+	resp, err := stationtest.LoopbackClient().Get(base.String())
 	ts.Check(err)
 	defer func() { _ = resp.Body.Close() }() // it is read to its end
 	root, err := html.Parse(resp.Body)
@@ -70,7 +72,7 @@ func sendFrom(ts *testscript.TestScript, page *http.Response, req *http.Request)
 	if req.Method == http.MethodPost {
 		req.Header.Set("Origin", origin)
 	}
-	c := newClient()
+	c := stationtest.LoopbackClient()
 	c.CheckRedirect = func(next *http.Request, _ []*http.Request) error { header(next); return nil }
 	show(ts, c, req)
 }

@@ -1,0 +1,100 @@
+package bench_test
+
+import (
+	"flag"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+var users = flag.Int("users", 1000, "users of the large registry in TestCostAmongMany")
+
+const (
+	amongMany = 1.5 // what a call costs among many keys, times its cost among fewUsers
+	fewUsers  = 200
+)
+
+// userSeed is put behind the bundled script to fill its state.
+const userSeed = `
+function PATCH(request)
+  for i = request.from, request.to do
+    local id = ("user%06d"):format(i)
+    state.set("user:" .. id, { user_id = id, email = id .. "@example.com", name = "Somebody", created_at = time.iso() })
+  end
+  return { status = "ok" }
+end
+`
+
+// fill makes an object with the text of a bundled script, and fills it by a
+// seed before that text is the newest version.
+func fill(s *stationtest.Station, object, script, seed string, n int) {
+	s.T.Helper()
+	text, err := scripts.Files.ReadFile(script)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	c := stationtest.NewClient(s.T)
+	publish := func(code string) {
+		if a := s.CallBundled(c, "PUT", object, "?source=true", map[string]any{"code": code}); a.Code != http.StatusOK {
+			s.T.Fatalf("%s: %d %s", object, a.Code, a.Body)
+		}
+	}
+	publish(string(text) + seed)
+	for from := 1; from <= n; from += 200 {
+		a := s.CallBundled(c, "PATCH", object, "", map[string]any{"from": from, "to": min(n, from+199)})
+		if a.Status != "ok" {
+			s.T.Fatalf("%s: %d %s", object, a.Code, a.Body)
+		}
+	}
+	publish(string(text))
+}
+
+// compareCost asks two objects in turns, and gives how many times the median of
+// the large one is that of the small one.
+func compareCost(s *stationtest.Station, what string, limit float64, ask func(large bool, k int)) {
+	s.T.Helper()
+	times := 31
+	if *stationtest.Strict {
+		times = 301
+	}
+	var took [2][]time.Duration
+	for k := range times {
+		for i := range took {
+			i = (i + k) % 2 // so that neither always comes first
+			began := time.Now()
+			ask(i == 1, k)
+			took[i] = append(took[i], time.Since(began))
+		}
+	}
+	small, large := stationtest.Median(took[0]), stationtest.Median(took[1])
+	ratio := float64(large) / float64(small)
+	s.T.Logf("%s: %v small, %v large, %.2f times", what, small, large, ratio)
+	if *stationtest.Strict && ratio > limit {
+		s.T.Errorf("%s costs %.2f times as much in the large object, more than %v", what, ratio, limit)
+	}
+}
+
+// TestCostAmongMany: a value, and a page of a list, cost as much among many keys as among few.
+func TestCostAmongMany(t *testing.T) {
+	testenv.Plain(t)
+	testenv.Long(t)
+	_, folder := stationtest.WorkDir(t)
+	s := stationtest.Start(t, t.TempDir(), "--scripts", folder)
+	objects := map[bool]string{false: "users_small", true: "users_large"}
+	fill(s, objects[false], "tutorial/05_user_registry.lua", userSeed, fewUsers)
+	fill(s, objects[true], "tutorial/05_user_registry.lua", userSeed, *users)
+	c := stationtest.NewClient(t)
+	for what, query := range map[string]string{"a user": "?user_id=user000100", "the first page": "", "the second page": "?after=user000100"} {
+		compareCost(s, what, amongMany, func(large bool, _ int) {
+			if a := s.CallBundled(c, "GET", objects[large], query, nil); a.Status != "ok" || !strings.Contains(a.Body, `"name":"Somebody"`) {
+				t.Fatalf("%s%s: %d %s", objects[large], query, a.Code, a.Body)
+			}
+		})
+	}
+	s.Shutdown()
+}

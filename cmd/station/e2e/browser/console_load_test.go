@@ -1,0 +1,155 @@
+package browser_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/tracing"
+	"github.com/chromedp/chromedp"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+const (
+	longestTask  = 100 * time.Millisecond // of the page: people notice longer ones
+	consoleShare = 0.05                   // of a processor that the station needs for an open console
+	watchTime    = 20 * time.Second
+)
+
+// TestConsoleUnderLoad: with 1,000 objects and 10,000 log entries a minute the page stays quick, and costs the station little. It counts
+// processor time, which depends little on what else the machine does.
+func TestConsoleUnderLoad(t *testing.T) {
+	testenv.Long(t)
+	scripts := t.TempDir()
+	for i := range 1000 {
+		folder := filepath.Join(scripts, fmt.Sprintf("area%d", i%20))
+		if err := os.MkdirAll(folder, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		const text = `function GET() for i = 1, 10 do log.info("made one", { number = i }) end if math.random(20) == 1 then error("no price") end end`
+		if err := stationtest.WriteNew(filepath.Join(folder, fmt.Sprintf("thing%d.lua", i)), text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := stationtest.Launch(t, stationtest.ServeCommand(t, scripts, t.TempDir()))
+	end := logMuch(s)
+	defer end()
+	used := func() float64 {
+		before, began := stationtest.CPUTime(s.PIDs()), time.Now()
+		time.Sleep(watchTime)
+		return float64(stationtest.CPUTime(s.PIDs())-before) / float64(time.Since(began))
+	}
+	alone := used()
+
+	o := newOperator(t, s.URL)
+	trace := o.trace()
+	o.open("")
+	o.reads("no price")
+	overview := used() - alone
+	o.open("logs")
+	o.reads("made one")
+	logs := used() - alone
+	longest := trace()
+	t.Logf("the longest task of the page took %v; the station needs %.1f %% of a processor for the overview, and %.1f %% for the logs", longest, 100*overview, 100*logs)
+	if limit := longestTask; longest == 0 || *stationtest.Strict && longest > limit || longest > 5*limit {
+		t.Errorf("the longest task took %v, want %v at most", longest, limit)
+	}
+	if *stationtest.Strict && max(overview, logs) > consoleShare {
+		t.Errorf("the station needs more than %.0f %% of a processor for the page", 100*consoleShare)
+	}
+}
+
+// logMuch calls objects, which log 10,000 entries a minute, until end is called.
+func logMuch(s *stationtest.Station) (end func()) {
+	done := make(chan struct{})
+	var calls sync.WaitGroup
+	calls.Go(func() {
+		pace := time.NewTicker(time.Minute / 1000)
+		defer pace.Stop()
+		for i := 0; ; i++ {
+			select {
+			case <-done:
+				return
+			case <-pace.C:
+				stationtest.Get(s.T.Context(), http.DefaultClient, fmt.Sprintf("%s/objects/area%d_thing%d", s.URL, i%20, i%1000))
+			}
+		}
+	})
+	return sync.OnceFunc(func() { close(done); calls.Wait() })
+}
+
+// trace begins to record what the browser does. end gives the processor time of the longest task of the page.
+func (o operator) trace() (end func() time.Duration) {
+	o.t.Helper()
+	var mu sync.Mutex
+	var events []traced
+	complete := make(chan struct{})
+	if err := chromedp.Listen(o.ctx, func(event any) {
+		switch event := event.(type) {
+		case *tracing.EventDataCollected:
+			mu.Lock()
+			defer mu.Unlock()
+			for _, text := range event.Value {
+				var e traced
+				if json.Unmarshal(text, &e) == nil { // others have fields of other kinds, and no name that counts here
+					events = append(events, e)
+				}
+			}
+		case *tracing.EventTracingComplete:
+			close(complete)
+		}
+	}); err != nil {
+		o.t.Fatal(err)
+	}
+	categories := []string{"toplevel", "devtools.timeline", "disabled-by-default-devtools.timeline"}
+	if _, err := chromedp.Call(o.ctx, tracing.Start, tracing.StartParams{TraceConfig: &tracing.TraceConfig{IncludedCategories: categories}}); err != nil {
+		o.t.Fatal(err)
+	}
+	return func() time.Duration {
+		o.t.Helper()
+		if _, err := chromedp.Call(o.ctx, tracing.End, cdp.Empty{}); err != nil {
+			o.t.Fatal(err)
+		}
+		<-complete
+		mu.Lock()
+		defer mu.Unlock()
+		return longestOf(events)
+	}
+}
+
+// traced is an event of a trace.
+type traced struct {
+	Name string
+	Pid  int
+	Tid  int
+	Tdur float64 // processor time in microseconds
+	Args struct {
+		Data struct {
+			ProcessID int `json:"processId"` // of the page, in FrameCommittedInBrowser
+		}
+	}
+}
+
+// longestOf gives the longest task of the main threads of pages.
+func longestOf(events []traced) (longest time.Duration) {
+	pages := map[int]bool{}
+	for i := range events {
+		if events[i].Name == "FrameCommittedInBrowser" {
+			pages[events[i].Args.Data.ProcessID] = true
+		}
+	}
+	for i := range events {
+		if e := &events[i]; e.Name == "ThreadControllerImpl::RunTask" && e.Pid == e.Tid && pages[e.Pid] {
+			longest = max(longest, time.Duration(e.Tdur*float64(time.Microsecond)))
+		}
+	}
+	return longest
+}

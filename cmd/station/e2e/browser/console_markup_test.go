@@ -1,0 +1,95 @@
+package browser_test
+
+import (
+	"encoding/json"
+	"net/http"
+	"testing"
+
+	"github.com/chromedp/cdproto/network"
+	"github.com/chromedp/chromedp"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// markup is what somebody might write wherever the console shows it to the operator.
+const markup = `<img src=x onerror=alert(1)><a href="javascript:alert(2)">here</a>`
+
+// loud has markup in all that a script can name.
+const loud = `
+local markup = [[` + markup + `]]
+object.description, object.author, object.version, object.name = markup, markup, markup, markup
+
+function POST()
+  state.set(markup, { [markup] = markup, link = "javascript:alert(3)" })
+  state.set("folder/" .. markup, markup)
+  files.put(markup, markup, "text/html")
+  log.error(markup, { [markup] = markup, link = "javascript:alert(4)" })
+  schedule.after(86400, "later", { markup }, { name = markup })
+  schedule.after(0, "later", { markup }, { name = "now " .. markup })
+  return { [markup] = markup }
+end
+
+function later() error(markup) end
+
+function GET() error(markup) end
+`
+
+// foreignElements gives what a page must not have made of what it shows: pictures of others, and links that lead out of the station.
+const foreignElements = `(() => {
+	const all = root => [...root.querySelectorAll("*")].flatMap(e => [e, ...(e.shadowRoot ? all(e.shadowRoot) : [])])
+	const elements = all(document)
+	for (const e of elements) if (e.localName == "summary" || e.ariaExpanded == "false") e.click()
+	return elements.filter(e => e.matches("img:not([src^='blob:'], [src^='/console/-/']), iframe, object, embed, script:not([src^='/console/-/'])") || e.matches("a[href]") && e.origin != location.origin)
+		.map(e => e.outerHTML)
+})()`
+
+// TestConsoleShowsMarkup: whatever scripts and their callers have written stays text on each page of the console. A page without an editor
+// loads below 80 kB.
+func TestConsoleShowsMarkup(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	s := launchSites(t, map[string]string{"loud": loud, "broken": "error([[" + markup + "]])"})
+	c := stationtest.LoopbackClient()
+	code, err := json.Marshal(map[string]string{"code": loud + "-- " + markup, "author": markup, "message": markup})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r := stationtest.Send(t, c, http.MethodPut, s.URL+"/objects/loud?source=true", string(code), nil); r.Status != http.StatusOK {
+		t.Fatalf("no new version: %s", r)
+	}
+	stationtest.Send(t, c, http.MethodPost, s.URL+"/objects/loud?a=%3Cimg%20src=x%3E", markup, map[string]string{"Content-Type": "text/html", "X-Name": markup})
+	if r := stationtest.Send(t, c, http.MethodGet, s.URL+"/objects/loud?a=%3Cimg%20src=x%3E", "", nil); r.Status != http.StatusInternalServerError {
+		t.Fatalf("the call does not fail: %s", r)
+	}
+
+	o := newOperator(t, s.URL)
+	if _, err := chromedp.Call(o.ctx, network.SetCacheDisabled, network.SetCacheDisabledParams{CacheDisabled: true}); err != nil {
+		t.Fatal(err)
+	}
+	for _, page := range []struct{ at, says string }{
+		{"", "broken"},
+		{"logs", "<img src=x"},
+		{"stations", "station1"},
+		{"o/loud/state", "<img src=x"},
+		{"o/loud/files", "<img src=x"},
+		{"o/loud/log", "<img src=x"},
+		{"o/loud/calls", "<img src=x"},
+		{"o/loud/jobs", "<img src=x"},
+		{"o/loud/versions/2", "-- <img src=x"},
+		{"o/loud", "-- <img src=x"},
+		{"o/broken", "error([[<img src=x"},
+	} {
+		o.open(page.at)
+		o.reads(page.says)
+		made, err := chromedp.Run(o.ctx, chromedp.Evaluate[[]string](foreignElements))
+		if err != nil || len(made) > 0 {
+			t.Errorf("the page %q has made %q of a text, %v", page.at, made, err)
+		}
+		size, err := chromedp.Run(o.ctx, chromedp.Evaluate[int](`performance.getEntries().filter(e => e.name.includes("/console/")).reduce((sum, e) => sum + (e.encodedBodySize || 0), 0)`))
+		if hasEditor := page.at == "o/loud" || page.at == "o/broken" || page.at == "o/loud/versions/2"; err != nil || size == 0 || size >= 80_000 && !hasEditor {
+			t.Errorf("the page %q loads %d bytes, %v", page.at, size, err)
+		}
+	}
+	s.Shutdown()
+}

@@ -1,0 +1,80 @@
+package cluster_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+// TestAside sees and makes changes that were set aside, by way of another station. They are kept as
+// an export has them. A file that only one station has, as in a data folder of an earlier version, is replicated.
+func TestAside(t *testing.T) {
+	t.Parallel()
+	c := stationtest.NewCluster(t, 2)
+	home, other := c.Members[0], c.Members[1]
+	object := c.CreateCounterAt(t, home, "visits")
+	c.SaveSource(t, home, object, stationtest.CounterScript+"\nobject = { schedules = { { cron = '0 3 1 1 *', run = 'POST' } } }") // whose key is nobody's business
+	stationtest.Until(t, "the object has a job", func() bool {
+		return strings.Contains(c.Request(http.MethodGet, home, "/objects/"+object+"?jobs=true", "").Body, `"waiting":1`)
+	})
+	before := post(c, 0, object).Count
+	change := object + ".station9.1-3"
+	folder := filepath.Join(home.Dir, "data", "cluster", "aside")
+	if err := os.MkdirAll(folder, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	run := func(line string) string {
+		t.Helper()
+		out, err := stationtest.RunCommands(t, &stationtest.Station{Process: other.Process, T: t}, folder, line)
+		if err != nil {
+			t.Fatalf("%s: %v %s", line, err, out)
+		}
+		return out
+	}
+	create := func(change string) {
+		t.Helper()
+		run(fmt.Sprintf("station export %s export && mv export %s.tar", object, change))
+		stationtest.Until(t, "the other station stores the conflict", func() bool {
+			_, err := os.Stat(filepath.Join(other.Dir, "data", "cluster", "aside", change+".tar"))
+			return err == nil
+		})
+	}
+	create(change)
+	if after := post(c, 0, object).Count; after != before+1 {
+		t.Fatalf("%s counts %d after %d", object, after, before)
+	}
+
+	if out := run("station aside ls -o tsv"); !strings.HasSuffix(out, fmt.Sprintf("\n%s\t%s\tstation9\t%s\n", change, object, home.ID)) {
+		t.Errorf("station aside ls: %s", out)
+	}
+	if out := run("station aside show " + change); !strings.Contains(out, fmt.Sprintf(`"state":{"count":%d}`, before)) {
+		t.Errorf("station aside show: %s", out)
+	}
+	run("station aside apply --yes " + change)
+	if got := post(c, 0, object).Count; got != before+1 {
+		t.Errorf("%s has %d, and the changes that were applied had %d before that call", object, got, before)
+	}
+	if out := run("station aside ls -o tsv"); strings.Count(out, "\n") != 1 {
+		t.Errorf("what was applied is still aside: %s", out)
+	}
+	if a := c.Request(http.MethodGet, other, "/cluster/aside?change="+change, ""); a.Status != http.StatusNotFound {
+		t.Errorf("what was applied can still be shown: %d %s", a.Status, a.Body)
+	}
+	second := object + ".station9.1-4"
+	create(second)
+	run("station aside discard --yes " + second)
+	for _, m := range c.Members {
+		stationtest.Until(t, m.ID+" deletes the resolved conflicts", func() bool {
+			files, err := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "aside", "*.tar"))
+			return err == nil && len(files) == 0
+		})
+	}
+	if out := run("station logs " + object); !strings.Contains(out, change) {
+		t.Errorf("the log of %s does not name what was applied: %s", object, out)
+	}
+}

@@ -1,0 +1,198 @@
+package cluster_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/archive"
+)
+
+// ledger has its calls in three places, of which only the log can be joined after two stations have
+// run it at once.
+const ledger = `function POST(request, call)
+  state.set(request.call, true)
+  log.info("called", { call = request.call })
+  return { count = state.incr("count"), station = call.station }
+end`
+
+// callers are clients that call a ledger, each at some stations in turns. They repeat what has
+// surely not run.
+type callers struct {
+	members *stationtest.Cluster
+	object  string
+	at      []*stationtest.Member
+	stopped atomic.Bool
+	all     sync.WaitGroup
+
+	mu      sync.Mutex
+	calls   int
+	counted []counted
+	unknown []string // what may have run
+	failed  []string // what was neither answered nor may be repeated
+	longest time.Duration
+}
+
+type counted struct {
+	call string
+	body string
+	at   time.Time // when the answer came
+}
+
+// callCounter has some clients call a ledger until they are stopped.
+func callCounter(c *stationtest.Cluster, clients int, object string, at ...*stationtest.Member) *callers {
+	k := &callers{members: c, object: object, at: at}
+	for client := range clients {
+		k.all.Go(func() {
+			for !k.stopped.Load() {
+				k.one(client)
+				if !*stationtest.Strict {
+					time.Sleep(100 * time.Millisecond) // processors are needed elsewhere
+				}
+			}
+		})
+	}
+	return k
+}
+
+// one makes one call.
+func (k *callers) one(turn int) {
+	k.mu.Lock()
+	k.calls++
+	call, began := fmt.Sprintf("%s-%d", k.at[0].ID, k.calls), time.Now()
+	k.mu.Unlock()
+	var a stationtest.Result
+	for ; ; turn++ {
+		a = k.members.Request(http.MethodPost, k.at[turn%len(k.at)], "/objects/"+k.object+"?call="+call, "")
+		if !a.Retryable() || time.Since(began) > stationtest.Patience {
+			break
+		}
+		stationtest.Backoff(began)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.longest = max(k.longest, time.Since(began))
+	switch {
+	case a.Status == http.StatusOK:
+		k.counted = append(k.counted, counted{call, a.Body, time.Now()})
+	case a.Status == 0 || strings.Contains(a.Body, "outcome_unknown"):
+		k.unknown = append(k.unknown, a.Body)
+	default:
+		k.failed = append(k.failed, fmt.Sprintf("%d %s", a.Status, a.Body))
+	}
+}
+
+// more waits until so many more calls were answered.
+func (k *callers) more(t *testing.T, calls int) time.Duration {
+	t.Helper()
+	before := k.answered()
+	return stationtest.Until(t, fmt.Sprintf("%d more calls are answered", calls), func() bool { return k.answered() >= before+calls })
+}
+
+func (k *callers) answered() int {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.counted)
+}
+
+// stop ends the calls, and reports those that failed for good.
+func (k *callers) stop(t *testing.T) {
+	t.Helper()
+	k.stopped.Store(true)
+	k.all.Wait()
+	t.Logf("%d calls were answered, %d may have run; the longest took %v", len(k.counted), len(k.unknown), k.longest.Round(time.Millisecond))
+	if len(k.failed) > 0 {
+		t.Errorf("%d calls failed for good, such as %s", len(k.failed), k.failed[0])
+	}
+}
+
+// ledgerOf makes one.
+func ledgerOf(c *stationtest.Cluster, t *testing.T, object string) string {
+	t.Helper()
+	c.SaveSource(t, c.Members[0], object, ledger)
+	c.AwaitSource(t, object, ledger, 1)
+	return object
+}
+
+// readContents reads what an object has on a station.
+func readContents(c *stationtest.Cluster, m *stationtest.Member, object string) (*contents, error) {
+	has := &contents{map[string]bool{}, map[string]bool{}}
+	return has, c.Export(m, object, func(r io.Reader) error { return archive.Read(r, has) })
+}
+
+// contents are the keys of an export, and the calls that its log names.
+type contents struct{ keys, calls map[string]bool }
+
+func (*contents) Begin(archive.Header) error         { return nil }
+func (*contents) Version(storage.Version) error      { return nil }
+func (*contents) File(storage.File, io.Reader) error { return nil }
+
+func (c *contents) State(s storage.StateChange) error {
+	c.keys[s.Key] = !s.Deleted
+	return nil
+}
+
+func (c *contents) Entry(e storage.Entry) error {
+	var fields struct{ Call string }
+	if e.Fields != nil {
+		if err := json.Unmarshal(e.Fields, &fields); err != nil {
+			return err
+		}
+	}
+	if fields.Call != "" && c.calls[fields.Call] {
+		return fmt.Errorf("the log has the call %s twice", fields.Call)
+	}
+	c.calls[fields.Call] = true
+	return nil
+}
+
+// copying gives what a station's metrics say of the stations that copy its objects: how old the oldest
+// change is that one of them lacks, and the most bytes that wait for one.
+func copying(c *stationtest.Cluster, t *testing.T, m *stationtest.Member) (lag time.Duration, waiting int) {
+	t.Helper()
+	a := c.Request(http.MethodGet, m, "/metrics", "")
+	for line := range strings.Lines(a.Body) {
+		name, text, _ := strings.Cut(line, "} ")
+		value, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
+		switch {
+		case strings.HasPrefix(name, "station_copy_lag_seconds{") && err == nil:
+			lag = max(lag, time.Duration(value*float64(time.Second)))
+		case strings.HasPrefix(name, "station_copy_queue_bytes{") && err == nil:
+			waiting = max(waiting, int(value))
+		}
+	}
+	if !strings.Contains(a.Body, "station_copy_lag_seconds{") {
+		t.Fatalf("/metrics does not say how far copies are: %d %.300s", a.Status, a.Body)
+	}
+	return lag, waiting
+}
+
+// awaitLogged waits until the log has all calls that were answered.
+func (k *callers) awaitLogged(t *testing.T) {
+	t.Helper()
+	var err error
+	missing := 0
+	defer func() {
+		if t.Failed() {
+			t.Logf("%d calls are missing: %v", missing, err)
+		}
+	}()
+	stationtest.Until(t, "the log has all calls", func() bool {
+		var has *contents
+		has, err = readContents(k.members, k.members.Members[0], k.object)
+		missing = 0
+		for _, a := range k.counted {
+			missing += stationtest.SingleShot(!has.calls[a.call])
+		}
+		return err == nil && missing == 0
+	})
+}

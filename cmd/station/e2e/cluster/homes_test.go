@@ -1,0 +1,177 @@
+package cluster_test
+
+import (
+	"flag"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+var (
+	clusterMoves   = flag.Int("cluster-moves", 20, "moves of TestClusterOfHomes")
+	clusterKeys    = flag.Int("cluster-keys", 2000, "keys beside which a station joins")
+	clusterEntries = flag.Int("cluster-entries", 20_000, "log entries beside which a station joins")
+	clusterCut     = flag.Duration("cluster-cut", 0, "for how long a station is cut off, and another one stands still, beyond what is needed")
+)
+
+// TestClusterOfHomes has the objects of three stations change their homes while 16 clients call
+// them. Each part begins with all stations running.
+func TestClusterOfHomes(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	c := (&stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Network: &stationtest.Network{}}).Grow(t, 3)
+	for _, part := range []struct {
+		name string
+		run  func(*testing.T, *stationtest.Cluster)
+	}{
+		{"moves", moveUnderLoad},
+		{"the home is killed", loseHome},
+		{"a station is cut off", part},
+		{"a station stands still", standStill},
+		{"each station is drained and restarted", restartEach},
+		{"a station joins beside much data", joinBesideData},
+	} {
+		if !t.Run(part.name, func(t *testing.T) {
+			c.AwaitAllVoting(t)
+			part.run(t, c)
+		}) {
+			return
+		}
+	}
+}
+
+// moveUnderLoad moves a ledger that is being called.
+func moveUnderLoad(t *testing.T, c *stationtest.Cluster) {
+	object := ledgerOf(c, t, "moving")
+	k := callCounter(c, 16, object, c.Members...)
+	k.more(t, 50)
+	var longest time.Duration
+	for i := range *clusterMoves {
+		began := time.Now()
+		c.Move(t, object, c.Members[i%3])
+		k.more(t, 5)
+		longest = max(longest, time.Since(began))
+	}
+	k.stop(t)
+	t.Logf("the longest move took %v", longest.Round(time.Millisecond))
+	if len(k.unknown) > 0 {
+		t.Errorf("moves made %d calls end so: %s", len(k.unknown), k.unknown[0])
+	}
+	if a := post(c, 0, object+"?call=last"); a.Count != len(k.counted)+1 {
+		t.Errorf("%d calls were answered, and %d counted", len(k.counted)+1, a.Count)
+	}
+	c.AwaitEqual(t, object)
+}
+
+// loseHome kills the home of a ledger that is being called.
+func loseHome(t *testing.T, c *stationtest.Cluster) {
+	object, home := ledgerOf(c, t, "killed"), c.Members[2]
+	c.Move(t, object, home)
+	k := callCounter(c, 16, object, c.Members...)
+	k.more(t, 200)
+	read := time.Now()
+	lag, _ := copying(c, t, home)
+	home.Kill()
+	began := time.Now()
+	k.more(t, 50)
+	stationtest.Within(t, "another station runs the object", time.Since(began), 15*time.Second)
+	k.stop(t)
+	count := post(c, 0, object+"?call=last").Count - 1
+	late := 0
+	for _, a := range k.counted {
+		late += stationtest.SingleShot(a.at.After(read.Add(-lag)) && strings.Contains(a.body, home.ID))
+	}
+	stationtest.Within(t, "the time that other stations were behind", lag, time.Second)
+	t.Logf("%d calls were answered, of which %d were too late for the others to have them; %d counted", len(k.counted), late, count)
+	if least := len(k.counted) - late; count < least || count > len(k.counted)+len(k.unknown) {
+		t.Errorf("%d counted", count)
+	}
+
+	c.Start(t, home)
+	c.AwaitEqual(t, object)
+	k.awaitLogged(t)
+}
+
+// restartEach drains and restarts one station after the other.
+func restartEach(t *testing.T, c *stationtest.Cluster) {
+	object := ledgerOf(c, t, "restarted")
+	k := callCounter(c, 4, object, c.Members...)
+	k.more(t, 20)
+	for i, m := range c.Members {
+		other := &stationtest.Station{Process: c.Members[(i+1)%len(c.Members)].Process, T: t}
+		stationRow(c, t, other, "drain "+m.ID)
+		if err := m.Stop(); err != nil {
+			t.Fatal(err)
+		}
+		c.Start(t, m)
+		stationtest.Until(t, m.ID+" is ready", func() bool { return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK })
+		stationRow(c, t, other, "drain --undo "+m.ID)
+		k.more(t, 20)
+	}
+	k.stop(t)
+	if len(k.unknown) > 0 {
+		t.Errorf("%d calls may have run, such as %s", len(k.unknown), k.unknown[0])
+	}
+	c.AwaitEqual(t, object)
+	k.awaitLogged(t)
+}
+
+// stationRow runs a command at a station until it works.
+func stationRow(c *stationtest.Cluster, t *testing.T, s *stationtest.Station, command string) (out string) {
+	t.Helper()
+	stationtest.Until(t, "station "+command, func() bool {
+		text, err := stationtest.RunCommands(t, s, s.Cmd.Dir, "station "+command)
+		if out = text; err != nil {
+			t.Logf("station %s: %v %s", command, err, text)
+		}
+		return err == nil
+	})
+	return out
+}
+
+// joinBesideData has one more station join beside a large object that is being written.
+func joinBesideData(t *testing.T, c *stationtest.Cluster) {
+	object := "large"
+	c.SaveSource(t, c.Members[0], object, filling)
+	c.AwaitSource(t, object, filling, 1)
+	for from := 0; from < *clusterEntries; from += entriesEach {
+		path := fmt.Sprintf("%s?from=%d&entries=%d&keys=%d", object, from, entriesEach, *clusterKeys*entriesEach / *clusterEntries)
+		if a := post(c, 0, path); a.Status != http.StatusOK {
+			t.Fatalf("filling %s gives %d %s", object, a.Status, a.Body)
+		}
+	}
+	k := callCounter(c, 4, ledgerOf(c, t, "beside"), c.Members...)
+	w := callCounter(c, 4, object, c.Members...)
+	began := time.Now()
+	m := c.Add(t)
+	stationtest.Until(t, "the new station is ready", func() bool { return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK })
+	t.Logf("a station has joined beside %d keys and %d log entries in %v", *clusterKeys, *clusterEntries, time.Since(began).Round(time.Millisecond))
+	stationtest.Until(t, "its log says how much it has copied", func() bool {
+		return strings.Contains(m.Logs.String(), "the station has copied all that the others had")
+	})
+	k.stop(t)
+	w.stop(t)
+	c.AwaitEqual(t, k.object)
+	c.AwaitEqual(t, object)
+	k.awaitLogged(t)
+	w.awaitLogged(t)
+}
+
+// entriesEach is how many log entries of a large object one call writes.
+const entriesEach = 10_000
+
+// filling writes many keys and log entries at once, or counts as a ledger does.
+const filling = `function POST(request, call)
+  if request.call then
+    log.info("called", { call = request.call })
+    return { count = state.incr("count"), station = call.station }
+  end
+  for i = 1, tonumber(request.keys) do state.set("key" .. request.from + i, i) end
+  for i = 1, tonumber(request.entries) do log.info("entry " .. request.from + i) end
+  return { count = 0 }
+end`

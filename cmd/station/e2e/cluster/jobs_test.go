@@ -1,0 +1,56 @@
+package cluster_test
+
+import (
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// TestClusterJobsAreSteered: any station lists the jobs of all objects, and has their homes run them. An import waits on all.
+func TestClusterJobsAreSteered(t *testing.T) {
+	testenv.Long(t)
+	t.Parallel()
+	c := stationtest.NewCluster(t, 2)
+	home, other := c.Members[0], c.Members[1]
+	c.SaveSource(t, home, "worker", `
+object = { schedules = { { cron = "0 3 1 1 *", run = "work" } } }
+function POST() return { count = state.get("ran", 0) } end
+function work() state.incr("ran") end`)
+	c.Move(t, "worker", home)
+	listed := func(object, state string) func() bool {
+		return func() bool {
+			return strings.Contains(c.Request(http.MethodGet, other, "/jobs", "").Body, `"object_id":"`+object+`","state":"`+state+`"`)
+		}
+	}
+	stationtest.Until(t, "the other station lists the job", listed("worker", "waiting"))
+	if a := c.Request(http.MethodPost, other, "/objects/worker?jobs=true", `{"action":"run","name":"work"}`); !strings.Contains(a.Body, "The job has run") {
+		t.Errorf("%d %s", a.Status, a.Body)
+	}
+	if a := c.Request(http.MethodGet, other, "/objects/worker?jobs=true", ""); !strings.Contains(a.Body, `"state":"done"`) {
+		t.Errorf("the home's runs are missing: %s", a.Body)
+	}
+	if a := c.Request(http.MethodPost, home, "/objects/worker", ""); a.Count != 1 {
+		t.Errorf("the job ran %d times", a.Count)
+	}
+
+	var whole []byte
+	if err := c.Export(home, "worker", func(r io.Reader) (err error) { whole, err = io.ReadAll(r); return err }); err != nil {
+		t.Fatal(err)
+	}
+	if a := c.Request(http.MethodPut, other, "/objects/copy?import=true", string(whole)); !strings.Contains(a.Body, `"waiting_schedules":1`) {
+		t.Fatalf("%d %s", a.Status, a.Body)
+	}
+	c.Move(t, "copy", home)
+	if a := c.Request(http.MethodPost, other, "/objects/copy?jobs=true", `{"action":"run","name":"work"}`); a.Status != http.StatusConflict {
+		t.Errorf("a copy runs a job: %s", a.Body)
+	}
+	stationtest.Until(t, "the copy is listed", listed("copy", "stopped"))
+	if a := c.Request(http.MethodPost, other, "/objects/copy?jobs=true", `{"action":"resume"}`); a.Status != http.StatusOK {
+		t.Errorf("%d %s", a.Status, a.Body)
+	}
+	stationtest.Until(t, "the copy acts", listed("copy", "waiting"))
+}

@@ -1,0 +1,59 @@
+package cluster_test
+
+import (
+	"fmt"
+	"net/http"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// TestClusterLogLimit checks that replicas trim their logs, and that one catches up after the home has trimmed past its position.
+func TestClusterLogLimit(t *testing.T) {
+	testenv.Long(t)
+	t.Setenv("STATION_MAX_LOG_SIZE", "65536")
+	const source = `function POST()
+		for _ = 1, 10 do log.info(("x"):rep(1000), { call = tostring(state.incr("entries")) }) end
+	end`
+	c := stationtest.NewCluster(t, 3)
+	home, replica := c.Members[0], c.Members[2]
+	c.SaveSource(t, home, "noisy", source)
+	c.AwaitSource(t, "noisy", source, 1)
+	c.Move(t, "noisy", home)
+
+	entries := 0
+	flood := func() {
+		for range 20 {
+			a := post(c, 0, "noisy")
+			if a.Status != http.StatusNoContent {
+				t.Fatalf("POST: %d %s", a.Status, a.Body)
+			}
+			entries += 10
+		}
+	}
+	awaitTrimmed := func() {
+		for _, m := range c.Running() {
+			stationtest.Until(t, m.ID+" has only the newest entries", func() bool {
+				export, err := readContents(c, m, "noisy") // fails if an entry occurs twice
+				if err != nil || len(export.calls) > 65 {
+					return false
+				}
+				for n := entries - 40; n <= entries; n++ {
+					if !export.calls[fmt.Sprint(n)] {
+						return false
+					}
+				}
+				return true
+			})
+		}
+	}
+	flood()
+	awaitTrimmed()
+	replica.Kill()
+	flood()
+	awaitTrimmed()
+	home.Kill() // drops the queued commits, so that the replica has to catch up from the log
+	c.AwaitAllVoting(t)
+	awaitTrimmed()
+}

@@ -1,0 +1,73 @@
+package faults_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+var (
+	killedJobs = testenv.Count("killed-jobs", 200, 1000, "jobs of TestJobsOutliveKills")
+	jobKills   = testenv.Count("job-kills", 3, 10, "kills of TestJobsOutliveKills")
+	jobsWithin = testenv.Count("jobs-within", 3*time.Second, time.Minute, "time in which the jobs of TestJobsOutliveKills are due")
+)
+
+// countingJobs has jobs that count what they have done, and some of them fail at first.
+const countingJobs = `function POST(request)
+  for i = 1, request.jobs do schedule.after(i * request.within / request.jobs, "work", { n = i }, { name = "job " .. i }) end
+end
+function work(request, call)
+  state.incr("done " .. request.n)
+  if request.n % 10 == 0 and call.job.attempt == 1 then error("not yet") end
+end
+function GET()
+  local done = state.keys("done ")
+  local twice = {}
+  for _, key in ipairs(done) do
+    if state.get(key) ~= 1 then table.insert(twice, key) end
+  end
+  return { count = #done, twice = json.array(twice) }
+end`
+
+// TestJobsOutliveKills kills a station again and again while its jobs run. Each job changes its object once.
+func TestJobsOutliveKills(t *testing.T) {
+	t.Parallel()
+	scripts, data := t.TempDir(), t.TempDir()
+	const objects = 10
+	for i := range objects {
+		if err := os.WriteFile(filepath.Join(scripts, fmt.Sprintf("jobs%d.lua", i)), []byte(countingJobs), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := stationtest.Launch(t, stationtest.ServeCommand(t, scripts, data))
+	each := killedJobs() / objects
+	for i := range objects {
+		path := fmt.Sprintf("%s/objects/jobs%d", s.URL, i)
+		if a := stationtest.Send(t, stationtest.NewClient(t), http.MethodPost, path, fmt.Sprintf(`{"jobs":%d,"within":%f}`, each, jobsWithin().Seconds()), map[string]string{"Content-Type": "application/json"}); a.Status != http.StatusNoContent {
+			t.Fatal(a)
+		}
+	}
+	for range jobKills() {
+		time.Sleep(rand.N(jobsWithin() / time.Duration(jobKills())))
+		s.Kill()
+		s = stationtest.Launch(t, stationtest.ServeCommand(t, scripts, data))
+	}
+	for i := range objects {
+		var a stationtest.Result
+		stationtest.Until(t, "all jobs have run", func() bool {
+			a = stationtest.Get(t.Context(), stationtest.NewClient(t), fmt.Sprintf("%s/objects/jobs%d", s.URL, i))
+			return a.Count == each
+		})
+		if want := fmt.Sprintf(`{"count":%d,"twice":[]}`, each); a.Body != want {
+			t.Errorf("got %s, want %s", a.Body, want)
+		}
+	}
+	s.Shutdown()
+}

@@ -1,0 +1,146 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+const (
+	attackRate  = 40              // wrong passwords a second
+	rightAnswer = 2 * time.Second // within which a right one is answered
+	slowerPages = 2               // times what they took without an attack
+)
+
+// strangers try passwords for ada, or for any names, from a few addresses or from thousands.
+var strangers = []struct {
+	object           string
+	addresses, names int
+}{{"few_on_ada", 4, 1}, {"few", 4, 1e6}, {"thousands_on_ada", 4000, 1}, {"thousands", 4000, 1e6}}
+
+// TestLoginsDuringAnAttack: while strangers try 40 passwords a second, a member logs in from the browser at home. If the strangers
+// have few addresses, members also log in from new browsers, and pages are as fast as before.
+func TestLoginsDuringAnAttack(t *testing.T) {
+	testenv.Long(t)
+	work, scripts := stationtest.WorkDir(t)
+	const settings = "transport \"http\" {\n  listen = \"127.0.0.1:0\"\n  serves = \"objects\"\n  rate = 0\n}\n"
+	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
+		t.Fatal(err)
+	}
+	for _, a := range strangers {
+		const script = "object.access = 'public'\nlocal login = require 'login'\nfunction GET(_, call) return login.page(call) end\n"
+		host := fmt.Sprintf("object.host = %q\n", stationtest.ExampleHost(a.object))
+		if err := stationtest.WriteNew(filepath.Join(scripts, a.object+".lua"), host+script); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := stationtest.LaunchIn(t, work)
+	for _, a := range strangers {
+		t.Run(a.object, func(t *testing.T) {
+			c, site := stationtest.LoopbackClient(), stationtest.ExampleSite(a.object, s.PublicURL)
+			home := stationtest.AddMember(t, c, s, a.object, "ada")
+			attack := strike(t, site, a.addresses, a.names)
+			defer func() { attack.end() }()
+			few := a.addresses < 100
+			if !few {
+				stationtest.Until(t, "many wait for their hashes", func() bool { return attack.tried.Load() > 5*attackRate })
+			}
+			for i := range 10 {
+				began := time.Now()
+				stationtest.Until(t, "ada logs in at home", func() bool {
+					r := stationtest.LogIn(t, site, "ada", "correct horse", "10.9.0.1", home)
+					if r.Status != http.StatusSeeOther {
+						return false
+					}
+					home, _, _ = strings.Cut(r.Header.Get("Set-Cookie"), ";")
+					return true
+				})
+				stationtest.Within(t, "a login at home", time.Since(began), rightAnswer)
+				if !few {
+					continue
+				}
+				began = time.Now()
+				stationtest.Until(t, "ada logs in elsewhere", func() bool {
+					return stationtest.LogIn(t, site, "ada", "correct horse", fmt.Sprintf("10.9.1.%d", i), "").Status == http.StatusSeeOther
+				})
+				stationtest.Within(t, "a login elsewhere", time.Since(began), rightAnswer)
+			}
+			if !few {
+				return
+			}
+			stationtest.Until(t, "the strangers have to wait", func() bool { return attack.refused.Load() > attackRate })
+			var slower []float64
+			for range 5 {
+				attack.end()
+				before := pageTime(t, site)
+				attack = strike(t, site, a.addresses, a.names)
+				slower = append(slower, float64(pageTime(t, site))/float64(before))
+			}
+			t.Logf("during the attack a page takes %.1f times what it took", stationtest.Median(slower))
+			if *stationtest.Strict && stationtest.Median(slower) > slowerPages {
+				t.Errorf("pages are slower: %.1f", slower)
+			}
+		})
+	}
+	s.Shutdown()
+}
+
+// attack is one that goes on until its end.
+type attack struct {
+	tried, refused atomic.Int64 // passwords, and those that the site did not check
+	end            func()
+}
+
+func strike(t *testing.T, site string, addresses, names int) *attack {
+	t.Helper()
+	var a attack
+	var all sync.WaitGroup
+	ticks, stop := time.NewTicker(time.Second/attackRate), make(chan struct{})
+	all.Go(func() {
+		for {
+			select {
+			case <-stop:
+				return
+			case <-ticks.C:
+			}
+			a.tried.Add(1)
+			all.Go(func() {
+				from, name := rand.IntN(addresses), "ada"
+				if names > 1 {
+					name = fmt.Sprintf("eve%d", rand.IntN(names))
+				}
+				if stationtest.LogIn(t, site, name, "wrong horse", fmt.Sprintf("10.1.%d.%d", from/250, from%250), "").Status == http.StatusTooManyRequests {
+					a.refused.Add(1)
+				}
+			})
+		}
+	})
+	a.end = func() {
+		close(stop)
+		all.Wait()
+	}
+	return &a
+}
+
+// pageTime gives the median of what pages take.
+func pageTime(t *testing.T, site string) time.Duration {
+	t.Helper()
+	took := make([]time.Duration, 500)
+	for i := range took {
+		began := time.Now()
+		if r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", site, "", nil); r.Status != http.StatusUnauthorized {
+			t.Fatalf("the page is %s", r)
+		}
+		took[i] = time.Since(began)
+	}
+	return stationtest.Median(took)
+}

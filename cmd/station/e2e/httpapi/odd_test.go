@@ -1,0 +1,114 @@
+package httpapi_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+// TestOddRequests sends to websites that people copy what no form of theirs sends. None of it may be a mistake of the script, and
+// whatever was stored, all pages can still be shown.
+func TestOddRequests(t *testing.T) {
+	stationtest.RequireOtherAddress(t)
+	s := stationtest.LaunchRecipes(t)
+	stationtest.Shell(t, s.Cmd.Dir, s.URL, "station new guestbook --site")
+	stationtest.Until(t, "the new website answers", func() bool {
+		return stationtest.Send(t, stationtest.LoopbackClient(), "GET", stationtest.SiteURL("guestbook", s.URL), "", nil).Status == http.StatusOK
+	})
+	cookies := map[string]string{}
+	for _, object := range []string{"members", "advanced_blog", "booking", "inventory"} {
+		cookies[object] = stationtest.AddMember(t, stationtest.LoopbackClient(), s, object, "ada")
+	}
+	for _, form := range []struct{ object, path, fields, page string }{
+		{"go", "/", "code=docs&url=https://example.com", "/"},
+		{"go", "/", "remove=docs", "/"},
+		{"contact", "/", "email=ada@example.com&text=Hello", "/messages"},
+		{"contact", "/messages", "remove=x", "/messages"},
+		{"tasks", "/", "text=Sweep", "/"},
+		{"queue", "/", "step=1", "/"},
+		{"album", "/", "remove=x", "/"},
+		{"members", "/", "text=Hello", "/"},
+		{"members", "/login", "name=ada&password=wrong+horse&back=/", "/login"},
+		{"members", "/login/accounts", "action=add&name=bob&after=", "/login/accounts"},
+		{"members", "/login/accounts", "action=role&name=bob&role=trainer", "/login/accounts"},
+		{"members", "/login/accounts", "action=link&name=bob", "/login/accounts"},
+		{"members", "/login/accounts", "action=role&name=bob&role=cook", "/login/accounts"},
+		{"members", "/login/accounts", "action=remove&name=bob", "/login/accounts"},
+		{"feedback", "/", "page=/docs&helpful=Yes", "/"},
+		{"booking", "/", "at=1&name=Ada&phone=1", "/?booked=1e999"},
+		{"booking", "/bookings", "cancel=1", "/bookings"},
+		{"inventory", "/edit", "number=&field1=1&field2=Tea", "/"},
+		{"guestbook", "/", "text=Hello", "/"},
+		{"guestbook", "/remove", "key=x", "/"},
+		{"advanced_blog", "/write", "title=Sea&text=Salt", "/"},
+		{"basics_counter_demo", "/", "value=5", "/"},
+		{"basics_image_gallery", "/remove", "id=x", "/"},
+	} {
+		t.Run(form.object+form.path, func(t *testing.T) {
+			site, c := stationtest.SiteURL(form.object, s.URL), stationtest.LoopbackClient()
+			send := func(request map[string]any, from string) int {
+				body, err := json.Marshal(request)
+				if err != nil {
+					t.Fatal(err)
+				}
+				header := map[string]string{"Content-Type": "application/json", "Cookie": cookies[form.object]}
+				client, at := c, site
+				if from != "" {
+					client, at = clientAt(from), stationtest.SiteURL(form.object, s.PublicURL)
+				}
+				r := stationtest.Send(t, client, "POST", at+form.path, string(body), header)
+				if r.Status >= http.StatusInternalServerError {
+					t.Errorf("%.200s gives %.300s", body, r)
+				}
+				return r.Status
+			}
+			for field := range strings.SplitSeq(form.fields, "&") {
+				field, _, _ = strings.Cut(field, "=")
+				request := map[string]any{}
+				usual, err := url.ParseQuery(form.fields)
+				if err != nil {
+					t.Fatal(err)
+				}
+				for name := range usual {
+					request[name] = usual.Get(name)
+				}
+				delete(request, field)
+				send(request, "")
+				for _, odd := range []any{nil, "", "a\x00\u200b", "1e999", strings.Repeat("x", 600), 1e300, true, []int{}, map[string]int{"a": 1}} {
+					request[field] = odd
+					send(request, "")
+				}
+				long := strings.Repeat(`"`, 1<<17) // a page has five bytes for each
+				for request[field] = long; long != "" && send(request, stationtest.OtherAddress) >= http.StatusBadRequest; request[field] = long {
+					long = long[:len(long)/2]
+				}
+				for i := range 50 {
+					if long != "" && field == "text" {
+						send(request, fmt.Sprintf("127.0.1.%d", i+1))
+					}
+				}
+			}
+			if r := stationtest.Send(t, c, "GET", site+form.page, "", map[string]string{"Cookie": cookies[form.object]}); r.Status != http.StatusOK {
+				t.Errorf("then the page %s gives %.300s", form.page, r)
+			}
+		})
+	}
+	s.Shutdown()
+}
+
+// clientAt is like newClient, but connects from another loopback address.
+func clientAt(ip string) *http.Client {
+	dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(ip)}}
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		_, port, _ := net.SplitHostPort(address)
+		return dialer.DialContext(ctx, network, "127.0.0.1:"+port)
+	}
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
+}

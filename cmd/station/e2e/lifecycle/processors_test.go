@@ -1,0 +1,58 @@
+package lifecycle_test
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+// TestProcessors: a kernel that answers nothing but short calls runs on half of its
+// processors, and on all once a script runs for long beside them.
+func TestProcessors(t *testing.T) {
+	all := runtime.NumCPU()
+	if _, set := os.LookupEnv("GOMAXPROCS"); set || all < 2 {
+		t.Skip("a kernel keeps one processor, and what GOMAXPROCS says")
+	}
+	s := stationtest.StartWithScripts(t, "long", `function GET() for i = 1, 300000 do end return {} end`)
+	c := stationtest.NewClient(t)
+	var callers sync.WaitGroup
+	defer callers.Wait()
+	over := make(chan struct{})
+	defer close(over)
+	call := func(path string, pause time.Duration) {
+		for {
+			select {
+			case <-over:
+				return
+			case <-time.After(pause):
+			}
+			if a := stationtest.Get(t.Context(), c, s.URL+path); a.Status != http.StatusOK {
+				t.Errorf("%s: %d %s", path, a.Status, a.Body)
+				return
+			}
+		}
+	}
+	for range 16 {
+		callers.Go(func() { call("/objects/tutorial_01_hello", 0) })
+	}
+	awaitProcessors(s, c, all/2)
+	callers.Go(func() { call("/objects/long", 100*time.Millisecond) })
+	awaitProcessors(s, c, all)
+}
+
+func awaitProcessors(s *stationtest.Station, c *http.Client, want int) {
+	s.T.Helper()
+	line := fmt.Sprintf("\nstation_processors %d\n", want)
+	for limit := time.Now().Add(stationtest.Patience); !strings.Contains(stationtest.Get(s.T.Context(), c, s.URL+"/metrics").Body, line); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(limit) {
+			s.T.Fatalf("/metrics never had %q", line)
+		}
+	}
+}

@@ -1,0 +1,329 @@
+package stationtest
+
+import (
+	"encoding/json"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func (c *Cluster) Move(t *testing.T, object string, to *Member) {
+	t.Helper()
+	Until(t, fmt.Sprintf("moving %s to %s", object, to.ID), func() bool {
+		r, err := http.NewRequest(http.MethodPost, c.Running()[0].URL+"/cluster/migrate", strings.NewReader(fmt.Sprintf(`{"object_id":%q,"to_station":%q}`, object, to.ID)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Header.Set("Content-Type", "application/json")
+		a := c.send(r)
+		if a.Status != http.StatusOK {
+			t.Logf("a move gives %d %s", a.Status, a.Body)
+		}
+		return a.Status == http.StatusOK
+	})
+}
+
+// Cluster are the stations of one cluster, each on a machine of its own.
+type Cluster struct {
+	T       *testing.T // that the stations outlive no longer
+	Members []*Member
+	Client  *http.Client
+	Network *Network // between the stations; nil if none is cut off
+}
+
+// Member is a machine, on which one station may run after the other.
+type Member struct {
+	*Process                          // the last station
+	ID         string                 // "station2" is the second one
+	Dir        string                 // has its scripts and its data
+	Address    string                 // of the cluster's port
+	Advertised string                 // address at which the others reach that
+	Join       string                 // where it looks for the others; empty for the one that founded the cluster
+	At         atomic.Pointer[string] // where the last station answers, for whoever asks while another one is started
+}
+
+// NewCluster starts a cluster of n stations, whose scripts folders are empty.
+func NewCluster(t *testing.T, n int) *Cluster {
+	t.Helper()
+	return (&Cluster{T: t, Client: OneShotClient()}).Grow(t, n)
+}
+
+func (c *Cluster) Grow(t *testing.T, n int) *Cluster {
+	t.Helper()
+	for range n {
+		c.Add(t)
+	}
+	c.AwaitAllVoting(t)
+	return c
+}
+
+// Add has one more station join at the first that runs.
+func (c *Cluster) Add(t *testing.T) *Member {
+	t.Helper()
+	m := &Member{ID: fmt.Sprintf("station%d", len(c.Members)+1), Dir: c.T.TempDir(), Address: FreeAddress(t)}
+	if m.Advertised = m.Address; c.Network != nil {
+		m.Advertised = c.Network.add(t, m.Address)
+	}
+	if up := c.Running(); len(up) > 0 {
+		m.Join = up[0].Advertised
+	}
+	if err := os.Mkdir(m.Scripts(), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	c.Members = append(c.Members, m)
+	c.Start(t, m)
+	return m
+}
+
+// Start starts a station, as it was started before.
+func (c *Cluster) Start(t *testing.T, m *Member) {
+	t.Helper()
+	path, err := Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command(path, "serve", "--listen", "127.0.0.1:0", "--cluster-listen", m.Address, "--join", m.Join, "--join-token", "the-token-of-these-tests")
+	if m.Advertised != m.Address {
+		cmd.Args = append(cmd.Args, "--advertise", m.Advertised)
+	}
+	cmd.Dir = m.Dir
+	if m.Process, err = Run(cmd); err != nil {
+		t.Fatal(err)
+	}
+	now := m.Process
+	m.At.Store(&now.URL)
+	c.T.Cleanup(func() {
+		now.Kill()
+		if c.T.Failed() {
+			c.T.Logf("the log of %s:\n%s", m.ID, now.Logs)
+		}
+	})
+}
+
+func (m *Member) Scripts() string { return filepath.Join(m.Dir, "scripts") }
+
+func (m *Member) IsUp() bool {
+	select {
+	case <-m.Done:
+		return false
+	default:
+		return true
+	}
+}
+
+// Running gives the stations that run.
+func (c *Cluster) Running() (up []*Member) {
+	for _, m := range c.Members {
+		if m.Process != nil && m.IsUp() {
+			up = append(up, m)
+		}
+	}
+	return up
+}
+
+// ClusterStation is what a station says of one in its cluster.
+type ClusterStation struct {
+	Station string `json:"station_id"`
+	Active  bool   `json:"is_active"`
+	Leader  bool   `json:"is_master"`
+	Voter   bool   `json:"is_voter"`
+}
+
+// Stations gives what a station says of all in its cluster.
+func (c *Cluster) Stations(m *Member) []ClusterStation {
+	var page struct{ Stations []ClusterStation }
+	if a := c.Request(http.MethodGet, m, "/cluster/stations", ""); a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &page) != nil {
+		return nil
+	}
+	return page.Stations
+}
+
+// await waits until each station that runs says of all what a function expects.
+func (c *Cluster) await(t *testing.T, what string, ok func(rows []ClusterStation) bool) time.Duration {
+	t.Helper()
+	last := map[string][]ClusterStation{}
+	defer func() {
+		if t.Failed() {
+			t.Logf("at last the stations said %+v", last)
+		}
+	}()
+	return Until(t, what, func() bool {
+		for _, m := range c.Running() {
+			if last[m.ID] = c.Stations(m); !ok(last[m.ID]) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// AwaitSeen waits until each station that runs knows which ones run.
+func (c *Cluster) AwaitSeen(t *testing.T) time.Duration {
+	t.Helper()
+	up := c.Running()
+	return c.await(t, "all know who is active", func(rows []ClusterStation) bool {
+		return len(rows) == len(c.Members) && !slices.ContainsFunc(rows, func(r ClusterStation) bool {
+			return r.Active != slices.ContainsFunc(up, func(m *Member) bool { return m.ID == r.Station })
+		})
+	})
+}
+
+// AwaitAllVoting starts the stations that do not run, and waits until all vote.
+func (c *Cluster) AwaitAllVoting(t *testing.T) {
+	t.Helper()
+	for _, m := range c.Members {
+		if !m.IsUp() {
+			c.Start(t, m)
+		}
+	}
+	voters := 1 // two stations would need both
+	if len(c.Members) > 2 {
+		voters = 3
+	}
+	c.await(t, "all are active, and enough vote", func(rows []ClusterStation) bool {
+		vote, lead, active := 0, 0, 0
+		for _, r := range rows {
+			vote, lead, active = vote+SingleShot(r.Voter), lead+SingleShot(r.Leader), active+SingleShot(r.Active)
+		}
+		return vote == voters && lead == 1 && active == len(c.Members)
+	})
+}
+
+func SingleShot(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+// Leader gives the station that leads.
+func (c *Cluster) Leader(t *testing.T) (leader *Member) {
+	t.Helper()
+	Until(t, "a station leads", func() bool {
+		for _, m := range c.Running() {
+			if slices.ContainsFunc(c.Stations(m), func(r ClusterStation) bool { return r.Leader && r.Station == m.ID }) {
+				leader = m
+			}
+		}
+		return leader != nil
+	})
+	return leader
+}
+
+// Request sends one request to one station.
+func (c *Cluster) Request(method string, m *Member, path, body string) Result {
+	r, err := http.NewRequest(method, *m.At.Load()+path, strings.NewReader(body))
+	if err != nil {
+		return Result{Body: err.Error()}
+	}
+	return c.send(r)
+}
+
+// send sends a request that is ready.
+func (c *Cluster) send(r *http.Request) Result {
+	resp, err := c.Client.Do(r)
+	if err != nil {
+		return Result{Body: err.Error()}
+	}
+	defer func() { _ = resp.Body.Close() }() // it was read to its end, or the connection is lost
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return Result{Body: err.Error()}
+	}
+	var v struct{ Count int }
+	_ = json.Unmarshal(text, &v) // what is no object has no count
+	return Result{Status: resp.StatusCode, Body: string(text), Count: v.Count}
+}
+
+// Retryable reports whether a request may be sent again.
+func (a Result) Retryable() bool {
+	return a.Status == http.StatusServiceUnavailable || a.Status == http.StatusGatewayTimeout && strings.Contains(a.Body, `"timeout"`) ||
+		a.Status == 0 && strings.Contains(a.Body, "connection refused")
+}
+
+// PutSource saves the source of an object at a station.
+func (c *Cluster) PutSource(m *Member, object, text string) Result {
+	b, err := json.Marshal(map[string]string{"code": text})
+	if err != nil {
+		return Result{Body: err.Error()}
+	}
+	return c.Request(http.MethodPut, m, "/objects/"+object+"?source=true", string(b))
+}
+
+// SaveSource saves the source of an object at a station, as soon as there is a leader.
+func (c *Cluster) SaveSource(t *testing.T, m *Member, object, text string) time.Duration {
+	t.Helper()
+	return Until(t, "saving "+object, func() bool {
+		a := c.PutSource(m, object, text)
+		if a.Status != http.StatusOK && !a.Retryable() && !strings.Contains(a.Body, "outcome_unknown") {
+			t.Fatalf("saving %s gives %d %s", object, a.Status, a.Body)
+		}
+		return a.Status == http.StatusOK
+	})
+}
+
+// AwaitSource waits until each station that runs has a version of an object.
+func (c *Cluster) AwaitSource(t *testing.T, object, text string, version uint64) time.Duration {
+	t.Helper()
+	return Until(t, fmt.Sprintf("version %d of %s is on all stations", version, object), func() bool {
+		return !slices.ContainsFunc(c.Running(), func(m *Member) bool {
+			got, number := c.Source(m, object)
+			return got != text || number != version
+		})
+	})
+}
+
+// Source gives the source of an object that a station has, and its version.
+func (c *Cluster) Source(m *Member, object string) (string, uint64) {
+	var s struct {
+		Source  string
+		Version uint64
+	}
+	a := c.Request(http.MethodGet, m, "/objects/"+object+"?source=true", "")
+	if a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &s) != nil {
+		return "", 0
+	}
+	return s.Source, s.Version
+}
+
+// CounterScript counts its calls, and says where it runs.
+const CounterScript = `function POST(request, call) return { count = state.incr("count"), station = call.station } end`
+
+// CreateCounterAt makes an object that counts its calls, and has its home at a station.
+func (c *Cluster) CreateCounterAt(t *testing.T, home *Member, name string) string {
+	t.Helper()
+	c.SaveSource(t, c.Running()[0], name, CounterScript)
+	c.AwaitSource(t, name, CounterScript, 1)
+	c.Move(t, name, home)
+	return name
+}
+
+// AwaitServing waits until a station has called its objects: to begin with them it needs a leader.
+func (c *Cluster) AwaitServing(t *testing.T, home *Member, objects ...string) {
+	t.Helper()
+	for _, object := range objects {
+		Until(t, home.ID+" runs "+object, func() bool { return c.Request(http.MethodPost, home, "/objects/"+object, "").Status == http.StatusOK })
+	}
+}
+
+// FreeAddress gives an address on loopback for a station's cluster port.
+func FreeAddress(t *testing.T) string {
+	t.Helper()
+	for {
+		address := fmt.Sprintf("127.0.0.1:%d", 10_000+rand.IntN(22_000)) // no system gives these to clients, also while the station is down
+		if l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", address); err == nil {
+			_ = l.Close() // nobody has connected
+			return address
+		}
+	}
+}

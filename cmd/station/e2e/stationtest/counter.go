@@ -1,0 +1,56 @@
+package stationtest
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// ForEachStorage runs a test with each storage: its program, and the flags of a station
+// that uses it.
+func ForEachStorage(t *testing.T, test func(t *testing.T, program string, flags []string)) {
+	t.Run("tsv", func(t *testing.T) { test(t, "storage-tsv", nil) })
+	t.Run("bolt", func(t *testing.T) {
+		testenv.Long(t)
+		config := filepath.Join(t.TempDir(), "station.hcl")
+		if err := os.WriteFile(config, []byte(BoltConfig(t)), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		test(t, "storage-bolt", []string{"--config", config})
+	})
+}
+
+// HasRunningCall reports whether a call of an object runs.
+func (s *Station) HasRunningCall(object string) bool {
+	s.T.Helper()
+	var v struct{ Running bool }
+	s.GetJSON("/objects/"+object+"?status=true", &v)
+	return v.Running
+}
+
+// CheckCounterAt compares a counter's state and log with what was answered: a
+// count between least and most (-1: any), one log entry per unit of it, and every
+// acknowledged count among them.
+func (s *Station) CheckCounterAt(path string, acknowledged map[int]bool, least, most int) {
+	s.T.Helper()
+	final := s.CountOf(path)
+	if final < least || most >= 0 && final > most {
+		s.T.Errorf("the count is %d; want %d to %d", final, least, most)
+	}
+	logged := s.logged(path)
+	for n := 1; n <= final; n++ {
+		if logged[n] != 1 {
+			s.T.Fatalf("count %d of %d is in the log %d times", n, final, logged[n])
+		}
+	}
+	if len(logged) != final {
+		s.T.Errorf("the log has %d counts, the state says %d", len(logged), final)
+	}
+	for n := range acknowledged {
+		if n > final {
+			s.T.Errorf("count %d was answered with 200, but the state says %d", n, final)
+		}
+	}
+}

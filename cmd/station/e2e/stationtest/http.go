@@ -1,0 +1,232 @@
+package stationtest
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+)
+
+// Fetch makes a request and gives what came.
+func (s *Station) Fetch(method, path string, body io.Reader, want int) []byte {
+	s.T.Helper()
+	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+path, body)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	res, err := NewClient(s.T).Do(req)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	defer func() { _ = res.Body.Close() }() // it is read to its end
+	b, err := io.ReadAll(res.Body)
+	if err != nil || res.StatusCode != want {
+		s.T.Fatalf("%s %s: %d %.200q, %v; want %d", method, path, res.StatusCode, b, err, want)
+	}
+	return b
+}
+
+// BundledResponse is what a bundled object answered.
+type BundledResponse struct {
+	Code    int
+	Body    string
+	Status  string
+	Message string
+}
+
+// CallBundled sends an object a request as JSON, where it has one.
+func (s *Station) CallBundled(c *http.Client, method, object, query string, request any) BundledResponse {
+	s.T.Helper()
+	text, raw := request.(string)
+	body := []byte(text)
+	if !raw && request != nil {
+		var err error
+		if body, err = json.Marshal(request); err != nil {
+			s.T.Fatal(err)
+		}
+	}
+	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+"/objects/"+object+query, bytes.NewReader(body))
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	if len(body) > 0 {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	resp, err := c.Do(req)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	answer, err := io.ReadAll(resp.Body)
+	if closeErr := resp.Body.Close(); err != nil || closeErr != nil {
+		s.T.Fatal(err, closeErr)
+	}
+	a := BundledResponse{Code: resp.StatusCode, Body: string(answer)}
+	if a.Code == http.StatusOK {
+		if err := json.Unmarshal(answer, &a); err != nil {
+			s.T.Fatalf("%s %s: %v in %s", method, object, err, answer)
+		}
+	}
+	return a
+}
+
+// Response is what a request gave.
+type Response struct {
+	Status int
+	Header http.Header
+	Body   string
+}
+
+func (r Response) String() string { return fmt.Sprintf("%d %s", r.Status, r.Body) }
+
+// Send sends a request, whose body is a form's or JSON, and follows no redirect.
+func Send(t *testing.T, c *http.Client, method, address, body string, header map[string]string) Response {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), method, address, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if body != "" {
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	for name, value := range header {
+		req.Header.Set(name, value)
+	}
+	once := http.Client{Transport: c.Transport, Timeout: Patience, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	resp, err := once.Do(req)
+	if err != nil {
+		t.Fatalf("%s %s: %v", method, address, err)
+	}
+	defer func() { _ = resp.Body.Close() }() // it is read to its end
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatalf("%s %s: %v", method, address, err)
+	}
+	return Response{resp.StatusCode, resp.Header, string(text)}
+}
+
+// RunProxy runs a proxy until the test ends, and logs what it says if that fails.
+func RunProxy(t *testing.T, cmd *exec.Cmd) {
+	t.Helper()
+	logs := &LockedBuffer{}
+	cmd.Stdout, cmd.Stderr = logs, logs
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill() // it has nothing to lose
+		_ = cmd.Wait()
+		if t.Failed() {
+			t.Logf("%s says:\n%s", filepath.Base(cmd.Path), logs)
+		}
+	})
+}
+
+// ThroughNginx runs nginx with these servers, and gives a client whose requests go there,
+// whatever their host is. Ports 80 and 443 are sockets in a folder, so X-Test-Client says which address a request comes from.
+func ThroughNginx(t *testing.T, servers string) *http.Client {
+	t.Helper()
+	path, err := exec.LookPath("nginx")
+	if err != nil {
+		t.Skip("nginx is not installed")
+	}
+	work, err := os.MkdirTemp("", "nginx-") // a socket's path must be short
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(work) }) // in the system's temporary folder
+	config := "daemon off;\nmaster_process off;\npid pid;\nevents {}\nhttp {\naccess_log off;\nset_real_ip_from unix:;\nreal_ip_header X-Test-Client;\n"
+	for _, of := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+		config += fmt.Sprintf("%s_temp_path %s;\n", of, of)
+	}
+	config += regexp.MustCompile(`listen (80|443)`).ReplaceAllString(servers, "listen unix:"+work+"/$1") + "}\n"
+	if err := WriteNew(filepath.Join(work, "nginx.conf"), config); err != nil {
+		t.Fatal(err)
+	}
+	RunProxy(t, exec.Command(path, "-e", "stderr", "-p", work, "-c", "nginx.conf"))
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		_, port, _ := net.SplitHostPort(address)
+		return new(net.Dialer).DialContext(ctx, "unix", filepath.Join(work, port))
+	}
+	Until(t, "nginx answers", func() bool {
+		c, err := dial(t.Context(), "", ":80")
+		return err == nil && c.Close() == nil
+	})
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
+}
+
+// OneShotClient gives a client with a connection for each request: net/http sends a GET
+// again by itself where a connection that it kept is closed. It keeps none open,
+// of which a station has 4,096 at most.
+func OneShotClient() *http.Client {
+	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: Patience}
+}
+
+// Exchange makes a request with headers, wants a status, 0 for 200 or 201, and gives the
+// hash of what came.
+func (s *Station) Exchange(method, path string, body io.Reader, want int, headers ...string) string {
+	s.T.Helper()
+	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+path, body)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	for i := 0; i < len(headers); i += 2 {
+		req.Header.Set(headers[i], headers[i+1])
+	}
+	c := NewClient(s.T)
+	c.Timeout = 10 * time.Minute // for what a full disk takes
+	res, err := c.Do(req)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	defer func() { _ = res.Body.Close() }() // it is read to its end
+	h := sha256.New()
+	var text strings.Builder
+	_, err = io.Copy(io.MultiWriter(h, &capped{&text}), res.Body)
+	if ok := res.StatusCode == want || want == 0 && (res.StatusCode == http.StatusOK || res.StatusCode == http.StatusCreated); err != nil || !ok {
+		s.T.Fatalf("%s %s: %d %.200q, %v", method, path, res.StatusCode, text.String(), err)
+	}
+	return hex.EncodeToString(h.Sum(nil))
+}
+
+// capped keeps the beginning of what is written.
+type capped struct{ *strings.Builder }
+
+// Write implements io.Writer.
+func (c *capped) Write(p []byte) (int, error) {
+	if c.Len() < 1000 {
+		_, _ = c.Builder.Write(p[:min(len(p), 1000)]) // to memory
+	}
+	return len(p), nil
+}
+
+// WriteNew writes a file that must not be there.
+func WriteNew(path, text string) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteString(text)
+	return errors.Join(err, f.Close())
+}
+
+// LoopbackClient gives a client that finds every host name on this machine, as browsers do with those that end in .localhost.
+func LoopbackClient() *http.Client {
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		_, port, _ := net.SplitHostPort(address)
+		return (&net.Dialer{}).DialContext(ctx, network, "127.0.0.1:"+port)
+	}
+	return &http.Client{Timeout: Patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
+}

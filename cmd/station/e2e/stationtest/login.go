@@ -1,0 +1,74 @@
+package stationtest
+
+import (
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+const clubScript = `
+object.access, object.host = "public", "club.example"
+local login = require "login"
+
+function GET(_, call)
+  local name = login.user(call)
+  if not name then return login.page(call) end
+  return "<h1>Notes of " .. name .. '</h1><form method="post" action="/logout"><button>Log out</button></form>', 200, "text/html"
+end
+route("GET /bills", GET)
+
+route("POST /fill", function(request)
+  for i = 1, request.count do state.set(request.key .. i, ("x"):rep(request.size)) end
+end)`
+
+// LaunchClub starts a station with a site that uses login.lua, and adds the member ada. It returns the site's URL and ada's cookie.
+func LaunchClub(t *testing.T) (s *Station, site, cookie string) {
+	t.Helper()
+	work, scripts := WorkDir(t)
+	for file, text := range map[string]string{
+		filepath.Join(work, "station.hcl"): "transport \"http\" {\n  listen = \"127.0.0.1:0\"\n  serves = \"objects\"\n  rate = 0\n}\n",
+		filepath.Join(scripts, "club.lua"): clubScript,
+	} {
+		if err := WriteNew(file, text); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s = LaunchIn(t, work)
+	return s, ExampleSite("club", s.PublicURL), AddMember(t, LoopbackClient(), s, "club", "ada")
+}
+
+var MemberLink = regexp.MustCompile(`<a href="https?://[^/]*(/login/[^"]*)`)
+
+// AddMember has the operator add somebody to a site that uses login.lua, who chooses the password "correct horse". It gives
+// the cookie of their browser.
+func AddMember(t *testing.T, c *http.Client, s *Station, object, name string) (cookie string) {
+	t.Helper()
+	page := Send(t, c, "POST", SiteURL(object, s.URL)+"/login/accounts", "action=add&name="+name, nil)
+	link := MemberLink.FindStringSubmatch(page.Body)
+	if link == nil {
+		t.Fatalf("the operator gets no link for %s: %s", name, page)
+	}
+	r := Send(t, c, "POST", SiteURL(object, s.PublicURL)+link[1], "password=correct+horse", nil)
+	cookie, _, _ = strings.Cut(r.Header.Get("Set-Cookie"), ";")
+	if r.Status != http.StatusSeeOther || cookie == "" {
+		t.Fatalf("%s cannot choose a password: %s", name, r)
+	}
+	return cookie
+}
+
+// ExampleHost returns a name for `object.host`. Requests with X-Forwarded-For cannot use names that end in .localhost.
+func ExampleHost(object string) string { return strings.ReplaceAll(object, "_", "-") + ".example" }
+
+// ExampleSite returns the URL of an object that has exampleHost as its name.
+func ExampleSite(object, address string) string {
+	return strings.Replace(address, "127.0.0.1", ExampleHost(object), 1)
+}
+
+func LogIn(t *testing.T, site, name, password, from, cookie string) Response {
+	t.Helper()
+	form := url.Values{"name": {name}, "password": {password}}.Encode()
+	return Send(t, LoopbackClient(), "POST", site+"/login", form, map[string]string{"X-Forwarded-For": from, "Cookie": cookie})
+}

@@ -1,0 +1,52 @@
+// Package stationtest is the harness of the end-to-end tests. It builds the station binary, starts stations and clusters
+// on free ports, and sends requests to them.
+package stationtest
+
+import (
+	"flag"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+)
+
+// buildDir is the temporary directory of the binaries that this process has built, if any.
+var buildDir string
+
+// Helper runs fn and exits if the test binary was started with name as its first argument. Call it from TestMain, before Main.
+func Helper(name string, fn func() error) {
+	if len(os.Args) < 2 || os.Args[1] != name {
+		return
+	}
+	if err := fn(); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(125) // differs from all exit codes of station, which a test may expect from a helper
+	}
+	os.Exit(0)
+}
+
+// Main runs the tests of a package without the developer's STATION_ variables, and exits. Call it from TestMain.
+func Main(m *testing.M) {
+	for _, v := range os.Environ() {
+		name, _, _ := strings.Cut(v, "=")
+		if !strings.HasPrefix(name, "STATION_") || name == "STATION_TESTS" {
+			continue
+		}
+		if err := os.Unsetenv(name); err != nil {
+			panic(err)
+		}
+	}
+	flag.Parse()
+	given := *Strict
+	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
+	if !given { // parallel tests mostly wait for other processes
+		if err := flag.Set("test.parallel", "6"); err != nil {
+			panic(err)
+		}
+	}
+	code := m.Run()
+	if err := os.RemoveAll(buildDir); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+	}
+	os.Exit(code)
+}

@@ -1,0 +1,100 @@
+package stationtest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// ResidentBytes gives the bytes of a process that are in memory, 0 where ps knows none.
+func ResidentBytes(pid int) int64 {
+	out, err := exec.Command("ps", "-o", "rss=", "-p", strconv.Itoa(pid)).Output()
+	if err != nil {
+		return 0
+	}
+	kib, _ := strconv.ParseInt(strings.TrimSpace(string(out)), 10, 64)
+	return kib << 10
+}
+
+// PluginPID gives the process of a plugin, bundled or not, 0 while there is none.
+func (s *Station) PluginPID(name string) int {
+	s.T.Helper()
+	all, err := Children(s.Cmd.Process.Pid)
+	if err != nil {
+		s.T.Fatal(err)
+	}
+	for _, p := range all {
+		if strings.HasSuffix(strings.Join(p.Args, " "), name) {
+			return p.PID
+		}
+	}
+	return 0
+}
+
+// OpenFiles counts the open files of processes, by their names; nil where the system
+// does not say.
+func OpenFiles(pids map[string]int) map[string]int {
+	all := map[string]int{}
+	for name, pid := range pids {
+		list, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+		if err != nil {
+			return nil
+		}
+		all[name] = len(list)
+	}
+	return all
+}
+
+// StartWithScripts starts a station with the bundled scripts and more, given as names
+// and texts.
+func StartWithScripts(t *testing.T, scripts ...string) *Station {
+	t.Helper()
+	return LaunchIn(t, WorkDirWith(t, scripts...))
+}
+
+// WorkDirWith is a work folder with the bundled scripts and more.
+func WorkDirWith(t *testing.T, scripts ...string) string {
+	t.Helper()
+	work, folder := WorkDir(t)
+	for i := 0; i < len(scripts); i += 2 {
+		if err := os.WriteFile(filepath.Join(folder, scripts[i]+".lua"), []byte(scripts[i+1]), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return work
+}
+
+// CPUTime gives what processes have taken so far; 0 where the system does not say.
+func CPUTime(pids map[string]int) (sum time.Duration) {
+	const tick = 10 * time.Millisecond // on every Linux that Go runs on
+	for _, pid := range pids {
+		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+		if err != nil {
+			return 0
+		}
+		f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
+		for _, ticks := range f[11:13] { // in its own code, and in the operating system's
+			n, err := strconv.ParseInt(ticks, 10, 64)
+			if err != nil {
+				return 0
+			}
+			sum += time.Duration(n) * tick
+		}
+	}
+	return sum
+}
+
+const HelloPath = "/objects/tutorial_01_hello"
+
+// PIDs gives the process ids of a station, by their names.
+func (s *Station) PIDs() map[string]int {
+	s.T.Helper()
+	m := s.Plugins()
+	m["kernel"] = s.Cmd.Process.Pid
+	return m
+}

@@ -1,0 +1,126 @@
+package stationtest
+
+import (
+	"crypto/ed25519"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+// FreeTime gives the last one that the booking page offers, so that it does not pass during a test.
+func FreeTime(t *testing.T, site string) string {
+	t.Helper()
+	page := Send(t, LoopbackClient(), "GET", site, "", nil)
+	times := regexp.MustCompile(`/\?at=(\d+)`).FindAllStringSubmatch(page.Body, -1)
+	if len(times) == 0 {
+		t.Fatalf("there is no free time: %s", page)
+	}
+	return times[len(times)-1][1]
+}
+
+// StartFeed serves a feed that has not changed since anybody has read it.
+func StartFeed(t *testing.T) (address string, unchanged *atomic.Bool) {
+	t.Helper()
+	unchanged = &atomic.Bool{}
+	feed := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("If-None-Match") == `"1"` {
+			w.WriteHeader(http.StatusNotModified)
+			unchanged.Store(true)
+			return
+		}
+		w.Header().Set("ETag", `"1"`)
+		_, _ = fmt.Fprint(w, `<?xml version="1.0" encoding="ISO-8859-1"?><rss><channel><title>Tea</title><link>https://example.com</link>
+			<item><title>Gr`+"\xfc"+`ner Tee &#8211; jetzt</title><link>https://example.com/1</link><pubDate>Mon, 05 Jan 2026 10:00:00 +0100</pubDate></item></channel></rss>`) // the station may have gone
+	}))
+	t.Cleanup(feed.Close)
+	return feed.URL, unchanged
+}
+
+// WebhookSecrets are those that the senders themselves use in their documents, by the
+// variables of the scripts in RECIPES.md.
+var WebhookSecrets = map[string]string{
+	"DISCORD_PUBLIC_KEY": hex.EncodeToString(DiscordKey.Public().(ed25519.PublicKey)),
+
+	"TWILIO_TOKEN":   "12345",
+	"GITHUB_SECRET":  "It's a Secret to Everybody",
+	"SLACK_SECRET":   "8f742231b10e8888abcd99yyyzzz85a5",
+	"WEBHOOK_SECRET": "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw",
+	"WAREHOUSE_KEY":  "any",
+}
+
+// DiscordKey is any: Discord shows public keys only.
+var DiscordKey = ed25519.NewKeyFromSeed([]byte("32 bytes that are no real secret"))
+
+func SetSecrets(t *testing.T) {
+	t.Helper()
+	for name, secret := range WebhookSecrets {
+		t.Setenv(name, secret)
+	}
+}
+
+// LaunchRecipes runs a station with the scripts of RECIPES.md, which visitors reach as
+// DEPLOY.md says, but on a free port.
+func LaunchRecipes(t *testing.T) *Station {
+	t.Helper()
+	work, scripts := WorkDir(t)
+	settings := strings.Replace(DeployBlock(t, "hcl", "0.0.0.0:8080"), "0.0.0.0:8080", "127.0.0.1:0", 1)
+	for _, b := range CodeBlocks(t, "RECIPES.md") {
+		WriteBlock(t, scripts, b)
+		if b.Language == "hcl" {
+			settings = b.Text + settings
+		}
+	}
+	if err := WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
+		t.Fatal(err)
+	}
+	SetSecrets(t)
+	t.Setenv("STATION_OUTGOING", "127.0.0.0/8") // where the servers of the tests are
+	return LaunchIn(t, work)
+}
+
+// SiteURL gives the address of an object's website, for visitors or for the operator as an address of the station is. Go
+// finds it with newClient.
+func SiteURL(object, address string) string {
+	return strings.Replace(address, "127.0.0.1", object+".localhost", 1)
+}
+
+func Signed(key []byte, message string) []byte {
+	mac := hmac.New(sha256.New, key)
+	_, _ = io.WriteString(mac, message) // a hash takes all
+	return mac.Sum(nil)
+}
+
+func SignGitHub(body string) map[string]string {
+	return map[string]string{"X-GitHub-Event": "issues", "X-Hub-Signature-256": "sha256=" + hex.EncodeToString(Signed([]byte(WebhookSecrets["GITHUB_SECRET"]), body))}
+}
+
+func DeliverWebhook(t *testing.T, url, contentType, body string, header map[string]string) (status int, answer string) {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.Header.Set("Content-Type", contentType)
+	for name, value := range header {
+		req.Header.Set(name, value)
+	}
+	resp, err := LoopbackClient().Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = resp.Body.Close() }() // it was read to its end
+	text, err := io.ReadAll(resp.Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return resp.StatusCode, string(text)
+}

@@ -1,0 +1,434 @@
+package stationtest
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func ServeCommand(t *testing.T, scripts, data string) *exec.Cmd {
+	t.Helper()
+	path, err := Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return exec.Command(path, "serve", "--data", data, "--scripts", scripts, "--listen", "127.0.0.1:0")
+}
+
+// The counts of the tests below; make soak runs more.
+var (
+	Connections = flag.Int("connections", 64, "connections under load")
+	Strict      = flag.Bool("strict", false, "hold the time limits of restarts, which a busy machine may miss")
+)
+
+const Patience = testenv.Patience
+
+// Root is the top of the checkout.
+var Root = func() string {
+	dir, err := os.Getwd()
+	if err != nil {
+		panic(err)
+	}
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+			return dir
+		}
+	}
+	panic("stationtest: no go.mod above the working directory")
+}()
+
+// Binary builds the station once, as people build it, and gives its path.
+var Binary = sync.OnceValues(func() (string, error) {
+	dir, err := os.MkdirTemp("", "station-test-")
+	if err != nil {
+		return "", err
+	}
+	buildDir = dir
+	path := filepath.Join(dir, "station")
+	cmd := exec.Command("go", "build", "-o", path, "./cmd/station")
+	cmd.Dir = Root
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("go build: %w\n%s", err, out)
+	}
+	return path, nil
+})
+
+// BundledScripts is a folder with the bundled scripts and nothing else: people who have tried
+// the station have more in that of the checkout. Nobody writes into it.
+var BundledScripts = sync.OnceValues(func() (string, error) {
+	path, err := Binary()
+	if err != nil {
+		return "", err
+	}
+	folder := filepath.Join(filepath.Dir(path), "scripts")
+	return folder, os.CopyFS(folder, scripts.Files)
+})
+
+// Process is a process that serves a station.
+type Process struct {
+	Cmd            *exec.Cmd
+	URL            string
+	OtherAddresses string        // where else it answers, as it says
+	PublicURL      string        // where visitors reach public objects; "" where none do
+	Done           chan struct{} // closed once it has ended
+	Logs           *LockedBuffer
+}
+
+// LockedBuffer keeps what a process writes.
+type LockedBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *LockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *LockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}
+
+// Run starts a command that serves a station and waits until it is ready.
+func Run(cmd *exec.Cmd) (*Process, error) {
+	r, ready, err := Spawn(cmd)
+	if err != nil {
+		return nil, err
+	}
+	select {
+	case r.URL = <-ready:
+		return r, nil
+	case <-r.Done:
+		return nil, fmt.Errorf("the station ended before it was ready:\n%s", r.Logs)
+	case <-time.After(Patience):
+		r.Kill()
+		return nil, fmt.Errorf("the station was not ready within %v:\n%s", Patience, r.Logs)
+	}
+}
+
+// Spawn starts a command that serves a station; ready gets its address.
+func Spawn(cmd *exec.Cmd) (r *Process, ready chan string, err error) {
+	r = &Process{Cmd: cmd, Done: make(chan struct{}), Logs: &LockedBuffer{}}
+	cmd.Stderr = r.Logs
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return nil, nil, err
+	}
+	if err := cmd.Start(); err != nil {
+		return nil, nil, err
+	}
+	ready = make(chan string, 1)
+	go func() {
+		defer close(r.Done)
+		for lines := bufio.NewScanner(out); lines.Scan(); {
+			if _, url, ok := strings.Cut(lines.Text(), " is ready at "); ok {
+				_, r.PublicURL, _ = strings.Cut(url, "; visitors reach public objects at ")
+				end := strings.IndexAny(url+",", ",;") // what else is said comes after one of these
+				r.OtherAddresses = url[min(end, len(url)):]
+				select {
+				case ready <- url[:end]:
+				default: // it started anew, as a member of a cluster
+				}
+			}
+		}
+		_ = cmd.Wait() // how it ended is the tests' business
+	}()
+	return r, ready, nil
+}
+
+// Signal sends a signal to the process; one that has ended is no error.
+func (r *Process) Signal(sig syscall.Signal) error {
+	if err := r.Cmd.Process.Signal(sig); !errors.Is(err, os.ErrProcessDone) {
+		return err
+	}
+	return nil
+}
+
+// Kill ends the process with SIGKILL and waits.
+func (r *Process) Kill() {
+	_ = r.Signal(syscall.SIGKILL) // there is no other way to end it
+	<-r.Done
+}
+
+// Stop ends the process as an interrupt does; it must exit with 0.
+func (r *Process) Stop() error {
+	if err := r.Signal(syscall.SIGTERM); err != nil {
+		return err
+	}
+	select {
+	case <-r.Done:
+	case <-time.After(Patience):
+		return fmt.Errorf("the station did not stop within %v", Patience)
+	}
+	if code := r.Cmd.ProcessState.ExitCode(); code != 0 {
+		return fmt.Errorf("the station exited with %d", code)
+	}
+	return nil
+}
+
+// Station is a running station with what tests ask of it.
+type Station struct {
+	*Process
+	T *testing.T
+}
+
+// Start runs `station serve` over a data folder, with the bundled scripts, a free
+// port, and more flags.
+func Start(t *testing.T, data string, more ...string) *Station {
+	t.Helper()
+	folder, err := BundledScripts()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := ServeCommand(t, folder, data)
+	cmd.Args = append(cmd.Args, more...)
+	return Launch(t, cmd)
+}
+
+// Launch runs a command that serves a station until the test ends.
+func Launch(t *testing.T, cmd *exec.Cmd) *Station {
+	t.Helper()
+	r, err := Run(cmd)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		r.Kill()
+		if t.Failed() {
+			t.Logf("the station's log:\n%s", r.Logs)
+		}
+	})
+	return &Station{Process: r, T: t}
+}
+
+// Shutdown stops the station in order.
+func (s *Station) Shutdown() {
+	s.T.Helper()
+	if err := s.Stop(); err != nil {
+		s.T.Error(err)
+	}
+}
+
+// Plugins gives the process ids of the kernel's plugins, by their names.
+func (s *Station) Plugins() map[string]int {
+	s.T.Helper()
+	return PluginsOf(s.T, s.Cmd.Process.Pid)
+}
+
+func PluginsOf(t testing.TB, kernel int) map[string]int {
+	t.Helper()
+	all, err := Children(kernel)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return Plugins(all)
+}
+
+// Plugins picks the plugins of a station among processes, by their names.
+func Plugins(all []Child) map[string]int {
+	found := map[string]int{}
+	for _, p := range all {
+		if len(p.Args) == 3 && p.Args[1] == "plugin-serve" {
+			found[p.Args[2]] = p.PID
+		}
+		if len(p.Args) == 1 && strings.HasPrefix(filepath.Base(p.Args[0]), "storage-") { // a program of its own
+			found[filepath.Base(p.Args[0])] = p.PID
+		}
+	}
+	return found
+}
+
+type Child struct {
+	PID  int
+	Args []string
+}
+
+// Children lists the children of a process.
+func Children(parent int) ([]Child, error) {
+	out, err := exec.Command("ps", "-eo", "pid=,ppid=,args=").Output()
+	if err != nil {
+		return nil, fmt.Errorf("ps: %w", err)
+	}
+	var list []Child
+	for _, line := range strings.Split(string(out), "\n") {
+		f := strings.Fields(line)
+		if len(f) < 3 || f[1] != strconv.Itoa(parent) {
+			continue
+		}
+		pid, err := strconv.Atoi(f[0])
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, Child{PID: pid, Args: f[2:]})
+	}
+	return list, nil
+}
+
+// Ended reports whether a process is no more than an entry in the table.
+func Ended(t *testing.T, pid int) bool {
+	t.Helper()
+	return Exited(pid)
+}
+
+func Exited(pid int) bool {
+	out, err := exec.Command("ps", "-o", "stat=", "-p", strconv.Itoa(pid)).Output()
+	return err != nil || strings.HasPrefix(strings.TrimSpace(string(out)), "Z")
+}
+
+func Until(t *testing.T, what string, ok func() bool) time.Duration {
+	t.Helper()
+	began := time.Now()
+	for !ok() {
+		if time.Since(began) > Patience {
+			t.Fatalf("not within %v: %s", Patience, what)
+		}
+		Backoff(began)
+	}
+	return time.Since(began)
+}
+
+// Backoff has whoever waits since a moment look again an eighth later: each look may cost
+// a station more than what the test waits for.
+func Backoff(since time.Time) {
+	time.Sleep(min(max(time.Since(since)/8, 2*time.Millisecond), 100*time.Millisecond))
+}
+
+// Within holds a time limit where the test is strict about it.
+func Within(t *testing.T, what string, took, limit time.Duration) {
+	t.Helper()
+	t.Logf("%s: %v", what, took.Round(time.Millisecond))
+	if *Strict && took > limit {
+		t.Errorf("%s took %v, more than %v", what, took, limit)
+	}
+}
+
+const CounterPath = "/objects/tutorial_03_counter"
+
+// Result is what one request gave.
+type Result struct {
+	Status int // 0 where none came
+	Count  int
+	Body   string
+}
+
+// Get sends a GET and reads the count of a JSON answer.
+func Get(ctx context.Context, c *http.Client, url string) Result {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return Result{Body: err.Error()}
+	}
+	resp, err := c.Do(req)
+	if err != nil {
+		return Result{Body: err.Error()}
+	}
+	defer func() { _ = resp.Body.Close() }() // it was read to its end, or the connection is lost
+	body, err := io.ReadAll(resp.Body)
+	if err != nil {
+		return Result{Body: err.Error()}
+	}
+	a := Result{Status: resp.StatusCode, Body: string(body)}
+	var v struct{ Count int }
+	if a.Status == http.StatusOK && json.Unmarshal(body, &v) == nil {
+		a.Count = v.Count
+	}
+	return a
+}
+
+// NewClient gives an HTTP client with its own connections.
+func NewClient(t *testing.T) *http.Client {
+	tr := &http.Transport{MaxIdleConnsPerHost: 128}
+	t.Cleanup(tr.CloseIdleConnections)
+	return &http.Client{Transport: tr, Timeout: Patience}
+}
+
+// StoredCount reads the counter's state.
+func (s *Station) StoredCount() int {
+	s.T.Helper()
+	return s.CountOf(CounterPath)
+}
+
+// CountOf reads the state of a counter.
+func (s *Station) CountOf(path string) int {
+	s.T.Helper()
+	var v struct{ State struct{ Count int } }
+	s.GetJSON(path+"?state=true&prefix=count", &v)
+	return v.State.Count
+}
+
+// logged walks a counter's log and gives how often each count was logged.
+func (s *Station) logged(path string) map[int]int {
+	s.T.Helper()
+	times := map[int]int{}
+	for cursor := ""; ; {
+		var page struct {
+			Logs []struct {
+				Message string
+				Count   int
+			}
+			NextCursor string `json:"next_cursor"`
+		}
+		s.GetJSON(path+"?logs=true&order=asc&limit=1000&cursor="+cursor, &page)
+		for _, e := range page.Logs {
+			if e.Message == "Counter incremented" {
+				times[e.Count]++
+			}
+		}
+		if cursor = page.NextCursor; cursor == "" {
+			return times
+		}
+	}
+}
+
+// GetJSON gets a path, which must answer 200 with JSON.
+func (s *Station) GetJSON(path string, v any) {
+	s.T.Helper()
+	a := Get(s.T.Context(), NewClient(s.T), s.URL+path)
+	if a.Status != http.StatusOK {
+		s.T.Fatalf("GET %s: %d %s", path, a.Status, a.Body)
+	}
+	if err := json.Unmarshal([]byte(a.Body), v); err != nil {
+		s.T.Fatalf("GET %s: %v in %s", path, err, a.Body)
+	}
+}
+
+// FollowLogs runs station logs -f on all logs, and gives what it has printed.
+func FollowLogs(t *testing.T, url string) *LockedBuffer {
+	t.Helper()
+	path, err := Binary()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out := new(LockedBuffer)
+	cmd := exec.Command(path, "logs", "-f", "-n", "0", "-o", "json", "--url", url)
+	cmd.Stdout = out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := errors.Join(cmd.Process.Signal(os.Interrupt), cmd.Wait()); err != nil {
+			t.Errorf("station logs -f: %v", err)
+		}
+	})
+	return out
+}
