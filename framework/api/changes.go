@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -90,7 +90,7 @@ func (x *exchange) beat(ctx context.Context) (fields, error) {
 }
 
 // changesQuery reads the parameters of /changes.
-func (x *exchange) changesQuery(p args) (q model.ChangesQuery, err error) {
+func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 	q.Cursor = p["cursor"]
 	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // a browser connects again to the same address
 		q.Cursor = id
@@ -125,7 +125,7 @@ func (x *exchange) changesQuery(p args) (q model.ChangesQuery, err error) {
 }
 
 // changesRow gives what an event says of changes.
-func changesRow(c *model.Changes) fields {
+func changesRow(c *observe.Changes) fields {
 	var row fields
 	add := func(name string, list []fields) {
 		if len(list) > 0 {
@@ -135,20 +135,20 @@ func changesRow(c *model.Changes) fields {
 	if c.Missed {
 		row = fields{"reset", true, "since", c.Since}
 	}
-	add("objects", rows(c.Objects, func(o *model.ChangedObject) fields {
+	add("objects", rows(c.Objects, func(o *observe.ChangedObject) fields {
 		if o.Gone {
 			return fields{"object_id", o.Object, "deleted", true}
 		}
 		return append(objectRow(&o.Source), "home", o.Home)
 	}))
-	add("state", rows(c.State, func(k *model.ChangedKey) fields {
+	add("state", rows(c.State, func(k *observe.ChangedKey) fields {
 		var value any
 		if k.Value != nil {
 			value = json.RawMessage(k.Value)
 		}
 		return fields{"object_id", k.Object, "key", k.Key, "value", value, "deleted", some(k.Deleted)}
 	}))
-	add("files", rows(c.Files, func(f *model.ChangedFile) fields {
+	add("files", rows(c.Files, func(f *observe.ChangedFile) fields {
 		if f.Deleted {
 			return fields{"object_id", f.Object, "name", f.Name, "deleted", true}
 		}
@@ -162,7 +162,7 @@ func changesRow(c *model.Changes) fields {
 }
 
 // sendChanges sends an event. Errors: errs.Busy where too much is in memory.
-func (x *exchange) sendChanges(c *model.Changes, row fields) error {
+func (x *exchange) sendChanges(c *observe.Changes, row fields) error {
 	size := int64(0)
 	for i := range c.Entries {
 		size += int64(len(c.Entries[i].Message) + len(c.Entries[i].Fields))

@@ -11,7 +11,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -56,7 +56,7 @@ func TestChangesOnTheWire(t *testing.T) {
 			`"logs":[{"object_id":"a","entry_id":"here.1.1","timestamp":"2000-01-01T00:00:00.000000Z","level":"INFO","message":"changed","request_id":"r","source_version":1}],"jobs":["a"]}`)
 		s.do("DELETE", "/objects/a?key=k", "")
 		next(`{"state":[{"object_id":"a","key":"k","deleted":true}],"files":[{"object_id":"a","name":"f.txt","deleted":true}]}`)
-		s.put("b", logs)
+		s.put("b", logScript)
 		next(`{"objects":[{"object_id":"b","path":"b.lua","file":"b.lua","version":1,"home":"here"}]}`)
 		s.do("DELETE", "/objects/b?object=true", "")
 		next(`{"objects":[{"object_id":"b","deleted":true}]}`)
@@ -147,16 +147,16 @@ func TestChangesOfASlowClient(t *testing.T) {
 
 // TestChangesParameters: what a client names, and what is none.
 func TestChangesParameters(t *testing.T) {
-	s := open(t, "a.lua", logs)
+	s := open(t, "a.lua", logScript)
 	for _, c := range []struct {
 		args args
 		id   string // of the header Last-Event-ID
-		want model.ChangesQuery
+		want observe.ChangesQuery
 	}{
-		{args{}, "", model.ChangesQuery{}},
-		{args{"object": "a,lib_b", "cursor": "c"}, "", model.ChangesQuery{Objects: []id.Object{"a", "lib_b"}, Cursor: "c"}},
-		{args{"cursor": "c"}, "header", model.ChangesQuery{Cursor: "header"}},
-		{args{"logs": "true", "level": "error", "q": "x", "request_id": "r", "cursor": "c"}, "", model.ChangesQuery{Cursor: "c", Logs: &storage.LogsQuery{
+		{args{}, "", observe.ChangesQuery{}},
+		{args{"object": "a,lib_b", "cursor": "c"}, "", observe.ChangesQuery{Objects: []id.Object{"a", "lib_b"}, Cursor: "c"}},
+		{args{"cursor": "c"}, "header", observe.ChangesQuery{Cursor: "header"}},
+		{args{"logs": "true", "level": "error", "q": "x", "request_id": "r", "cursor": "c"}, "", observe.ChangesQuery{Cursor: "c", Logs: &storage.LogsQuery{
 			Levels: []storage.Level{storage.Error}, Text: "x", Fields: []storage.FieldFilter{{Name: "request_id", Value: "r"}}, Limit: storage.MaxPage,
 		}}},
 	} {

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -14,7 +14,7 @@ const figuresPage = 100
 
 // figures answers /figures.
 func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (fields, error) {
-	q := model.FiguresQuery{Sort: cmp.Or(model.FiguresSort(p["sort"]), model.ByErrors)}
+	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors)}
 	var err error
 	if q.Limit, err = limit(p, figuresPage); err != nil {
 		return nil, err
@@ -36,9 +36,9 @@ func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (fields, er
 		return nil, err
 	}
 	var ids []id.Object
-	list := rows(f.Objects, func(o *model.ObjectFigure) fields {
+	list := rows(f.Objects, func(o *stats.ObjectStats) fields {
 		ids = append(ids, o.Object)
-		return append(fields{"object_id", o.Object, "home", some(o.Home), "queued", o.Queued}, figureRow(&o.Figure)...)
+		return append(fields{"object_id", o.Object, "home", some(o.Home), "queued", o.Queued}, figureRow(&o.CallStats)...)
 	})
 	p95 := make([]float64, len(f.P95))
 	for i, d := range f.P95 {
@@ -58,7 +58,7 @@ func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (fields, er
 // estimated is how exact the estimates of durations are shown.
 const estimated = 10 * time.Microsecond
 
-func figureRow(f *model.Figure) fields {
+func figureRow(f *stats.CallStats) fields {
 	calls, errors := make([]uint64, len(f.Minutes)), make([]uint64, len(f.Minutes))
 	for i, m := range f.Minutes {
 		calls[i], errors[i] = m.Calls, m.Errors

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/rfc3339"
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -32,7 +32,7 @@ func (x *exchange) logs(ctx context.Context, object id.Object, p args) (fields, 
 }
 
 // logRow is one entry. The fields that its script gave come last.
-func logRow(e *model.LogEntry) fields {
+func logRow(e *logs.Entry) fields {
 	own := fields{"entry_id", e.ID.String(), "timestamp", e.Time, "level", e.Level, "message", e.Message}
 	if e.Object != "" {
 		own = append(fields{"object_id", e.Object}, own...)

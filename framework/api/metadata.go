@@ -4,7 +4,8 @@ import (
 	"context"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/sources/scripttest"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -35,10 +36,10 @@ func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (fiel
 
 // status answers ?status=true.
 func (x *exchange) status(ctx context.Context, object id.Object, _ args) (fields, error) {
-	s, err := x.host.Status(ctx, object)
+	s, home, err := x.host.Status(ctx, object)
 	return fields{
-		"object_id", object, "running", s.Running, "queued", s.Queued, "warm", s.Warm, "ran_twice", s.Twice, "home", s.Home.Station, "home_since", some(s.Home.Since),
-		"copies", rows(s.Home.Copies, func(c *model.Copy) fields {
+		"object_id", object, "running", s.Running, "queued", s.Queued, "warm", s.Warm, "ran_twice", s.Twice, "home", home.Station, "home_since", some(home.Since),
+		"copies", rows(home.Copies, func(c *membership.Copy) fields {
 			if !c.Known {
 				return fields{"station_id", c.Station}
 			}
@@ -64,16 +65,16 @@ func (x *exchange) testDraft(ctx context.Context, object id.Object, _ args) (fie
 	return reportFields(&report), err
 }
 
-func reportFields(report *model.TestReport) fields {
+func reportFields(report *scripttest.Report) fields {
 	return fields{
-		"object_id", report.Object, "test_count", len(report.Tests), "passed", report.Count(model.TestPassed),
-		"failed", report.Count(model.TestFailed), "skipped", report.Count(model.TestSkipped), "results", rows(report.Tests, testRow),
+		"object_id", report.Object, "test_count", len(report.Tests), "passed", report.Count(scripttest.Passed),
+		"failed", report.Count(scripttest.Failed), "skipped", report.Count(scripttest.Skipped), "results", rows(report.Tests, testRow),
 	}
 }
 
-func testRow(t *model.TestResult) fields {
+func testRow(t *scripttest.Result) fields {
 	why := "reason"
-	if t.Outcome == model.TestFailed {
+	if t.Outcome == scripttest.Failed {
 		why = "error"
 	}
 	return fields{

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -65,7 +66,7 @@ func (x *exchange) rollback(object id.Object, c *model.Call) error {
 	if err != nil {
 		return err
 	}
-	done, err := x.host.Rollback(ctx, model.Publication{Object: object, Author: sent.Author, Message: sent.Message, IfMatch: match}, version)
+	done, err := x.host.Rollback(ctx, sources.Publication{Object: object, Author: sent.Author, Message: sent.Message, IfMatch: match}, version)
 	if err == nil {
 		x.setETag(done.Hash)
 		x.sendJSON(http.StatusOK, fields{

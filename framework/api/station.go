@@ -3,7 +3,7 @@ package api
 import (
 	"context"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -41,7 +41,7 @@ func (x *exchange) ready(ctx context.Context, object id.Object, p args) (fields,
 // health answers with 200 as long as the kernel answers, whatever is missing.
 func (x *exchange) health(context.Context, id.Object, args) (fields, error) {
 	h := x.checks()
-	return fields{"station_id", x.station, "ready", h.Ready() == nil, "checks", rows(h.Checks, func(c *model.Check) fields {
+	return fields{"station_id", x.station, "ready", h.Ready() == nil, "checks", rows(h.Checks, func(c *health.Check) fields {
 		return fields{"name", c.Name, "ok", c.Problem == "", "problem", some(c.Problem)}
 	})}, nil
 }
@@ -49,7 +49,7 @@ func (x *exchange) health(context.Context, id.Object, args) (fields, error) {
 // summary answers /health/summary, for the whole cluster.
 func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (fields, error) {
 	s := x.host.Summary(ctx)
-	return fields{"state", s.Grade, "sentence", s.Sentence, "reasons", rows(s.Reasons, func(r *model.Reason) fields {
+	return fields{"state", s.Grade, "sentence", s.Sentence, "reasons", rows(s.Reasons, func(r *health.Reason) fields {
 		return fields{"kind", r.Kind, "state", r.Grade, "object_id", some(r.Object), "station_id", r.Station,
 			"problem", r.Problem, "advice", some(r.Advice), "since", some(r.Since)}
 	}), "others", s.Others}, nil
@@ -57,7 +57,7 @@ func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (fields, er
 
 // checks says how the station is. Load balancers learn which check fails; the reason may quote
 // logs and paths, and is for operators.
-func (x *exchange) checks() model.Health {
+func (x *exchange) checks() health.Health {
 	h := x.host.Health()
 	for i := range h.Checks {
 		if h.Checks[i].Problem != "" && x.allow(read, "") != nil {

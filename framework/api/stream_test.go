@@ -75,12 +75,12 @@ func (s *streaming) next() (got event, more bool) {
 	return got, false
 }
 
-// logs is an object that logs what it is told.
-const logs = "function GET(r) log.info(r.m, { a = '<x>' }) end"
+// logScript is an object that logs what it is told.
+const logScript = "function GET(r) log.info(r.m, { a = '<x>' }) end"
 
 // TestStreamOfAnotherSite: no page of another site holds the place of a stream, or could read one.
 func TestStreamOfAnotherSite(t *testing.T) {
-	s := open(t, "a.lua", logs)
+	s := open(t, "a.lua", logScript)
 	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: http://evil.example", "Origin: null"} {
 		s.do("GET", "/changes", "", header).wantError(t, 403, "cross_origin")
 	}
@@ -94,7 +94,7 @@ func TestStreamOfAnotherSite(t *testing.T) {
 // TestStreamBounds: there are so many streams at once, and their events share the memory of large bodies.
 func TestStreamBounds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := open(t, "a.lua", logs)
+		s := open(t, "a.lua", logScript)
 		a := s.Handler.(*listener).shared
 		a.streams.Store(maxStreams)
 		got := s.do("HEAD", "/changes", "")

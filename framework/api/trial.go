@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -67,7 +68,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 	if err := x.others.AwaitHome(ctx, object); err != nil {
 		return nil, err
 	}
-	t := model.Trial{Call: model.Call{Object: object, RequestID: x.id}, Repeats: w.Repeats, Job: w.Job, Replies: make([]model.Reply, len(w.Replies))}
+	t := sources.Trial{Call: model.Call{Object: object, RequestID: x.id}, Repeats: w.Repeats, Job: w.Job, Replies: make([]sources.Reply, len(w.Replies))}
 	if t.Draft, err = draft(object, w.Draft); err != nil {
 		return nil, err
 	}
@@ -113,7 +114,7 @@ func (x *exchange) readExactly(what string, to any) (sent []byte, err error) {
 }
 
 // draft reads a source that is not saved; nil for none.
-func draft(object id.Object, sent json.RawMessage) (*model.Publication, error) {
+func draft(object id.Object, sent json.RawMessage) (*sources.Publication, error) {
 	if len(sent) == 0 || string(sent) == "null" {
 		return nil, nil
 	}
@@ -214,12 +215,12 @@ func bodyOf(sent json.RawMessage) (body []byte, media string, err error) {
 	return []byte(text), "", err
 }
 
-func (w *wantedReply) reply() (model.Reply, error) {
+func (w *wantedReply) reply() (sources.Reply, error) {
 	if w.Status != 0 && (w.Status < 100 || w.Status > 599) {
-		return model.Reply{}, errs.New(errs.Invalid, "bad_body", `The "status" of a reply is from 100 to 599, not %d.`, w.Status)
+		return sources.Reply{}, errs.New(errs.Invalid, "bad_body", `The "status" of a reply is from 100 to 599, not %d.`, w.Status)
 	}
 	body, media, err := bodyOf(w.Body)
-	r := model.Reply{Status: cmp.Or(w.Status, http.StatusOK), Body: body, Error: w.Error}
+	r := sources.Reply{Status: cmp.Or(w.Status, http.StatusOK), Body: body, Error: w.Error}
 	if media == "" && json.Valid(body) {
 		media = "application/json" // as a server would say
 	}
@@ -233,7 +234,7 @@ func (w *wantedReply) reply() (model.Reply, error) {
 }
 
 // tried makes a call that changes nothing, and says what came of it.
-func (x *exchange) tried(ctx context.Context, t model.Trial) (fields, error) {
+func (x *exchange) tried(ctx context.Context, t sources.Trial) (fields, error) {
 	tried, err := x.host.Try(ctx, t)
 	if err != nil {
 		return nil, err

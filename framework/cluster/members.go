@@ -6,16 +6,15 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // Members gives all stations, as this one knows them.
-func (n *Node) Members() (c model.Cluster) {
+func (n *Node) Members() (c Info) {
 	raft, homes, taking, others := n.status(n.ctx), n.Registry.HomeCounts(), n.Registry.PendingTakeovers(), *n.peers.Load()
 	lags := map[id.Station]time.Duration{}
 	for _, s := range n.Registry.Stations() {
-		m := model.Member{Station: s.ID, Address: s.Address, Voter: raft.Seats[s.VoterID], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
+		m := Member{Station: s.ID, Address: s.Address, Voter: raft.Seats[s.VoterID], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
 		var r Report
 		switch o := others[s.ID]; {
 		case s.ID == n.me.Station:

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -116,7 +115,7 @@ func TestErrorsOfAnObjectThatMoves(t *testing.T) {
 		t.Errorf("not well are %+v", all)
 	}
 	now := time.Now()
-	if all := f.Sums(stats.NewWindow(now.Add(-time.Hour), now), nil).Total.CallCount; all != (model.CallCount{Calls: 2, Errors: 1}) {
+	if all := f.Sums(stats.NewWindow(now.Add(-time.Hour), now), nil).Total.CallCount; all != (stats.CallCount{Calls: 2, Errors: 1}) {
 		t.Errorf("there are %+v", all)
 	}
 }

@@ -94,55 +94,6 @@ type Source struct {
 	Text    []byte
 }
 
-// Details are what a list shows of an object beside its source.
-type Details struct {
-	Description string    // as its script declares; empty also if it could not be loaded yet
-	Changed     time.Time // when the version was saved that runs
-	Home        id.Station
-	Queued      int  // calls that wait
-	Answers     bool // the home says how many wait
-}
-
-// TestReport is what became of the tests of an object's script.
-type TestReport struct {
-	Object id.Object
-	Tests  []TestResult // in the order in which they ran
-}
-
-// Count says how many tests ended so.
-func (r TestReport) Count(o TestOutcome) int {
-	n := 0
-	for i := range r.Tests {
-		if r.Tests[i].Outcome == o {
-			n++
-		}
-	}
-	return n
-}
-
-// TestOutcome is how a test ended.
-type TestOutcome string
-
-// The outcomes.
-const (
-	TestPassed  TestOutcome = "passed"
-	TestFailed  TestOutcome = "failed"
-	TestSkipped TestOutcome = "skipped"
-)
-
-// TestResult is what became of one test.
-type TestResult struct {
-	Name      string
-	Outcome   TestOutcome
-	Reason    string // why it failed, or what it gave as the reason to be skipped
-	Code      string // of the error of a test that failed
-	Line      int    // where it failed; 0 if that is no line of the script
-	Traceback string
-	Duration  time.Duration   // of the test alone, without the load of the script
-	Log       []storage.Entry // what it logged, oldest first; of a long log the end
-	Omitted   int             // entries before those of Log
-}
-
 // OutOfService is the code of errs.Unavailable for an object of which storage gives or
 // takes nothing, while it does of others. Metadata says why, and gives the hash on
 // which a mended source can be published.

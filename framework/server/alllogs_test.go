@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -28,7 +29,7 @@ func (b *bench) say(object id.Object, text string) error {
 }
 
 // texts gives the entries of a page as object and message.
-func texts(p model.EntriesPage) (list []string) {
+func texts(p logs.Page) (list []string) {
 	for _, e := range p.Entries {
 		list = append(list, string(e.Object)+" "+e.Message)
 	}

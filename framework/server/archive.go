@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -39,12 +39,12 @@ func (h *Host) Export(ctx context.Context, object id.Object) (io.ReadCloser, err
 // Import makes an object of such a stream, whole or not at all, whatever object the stream names. It is durable
 // and in service when Import returns. It runs with the modules of this station, which gets those of the stream that it
 // lacks. An error of r is given back as it is; ctx may have no deadline. After errs.Unknown the object may have been made.
-func (h *Host) Import(ctx context.Context, object id.Object, r io.Reader) (model.Imported, error) {
+func (h *Host) Import(ctx context.Context, object id.Object, r io.Reader) (sources.Imported, error) {
 	if _, err := id.ParseObject(string(object)); err != nil {
-		return model.Imported{}, err
+		return sources.Imported{}, err
 	}
 	if err := take(h.streams.imports, "imports %d objects"); err != nil {
-		return model.Imported{}, err
+		return sources.Imported{}, err
 	}
 	defer give(h.streams.imports)
 	done, err := h.objects.Import(ctx, h.store, object, r)

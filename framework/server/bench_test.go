@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -104,7 +105,7 @@ func (b *bench) save(name, text string) {
 
 // put saves a text as a call over HTTP does.
 func (b *bench) put(object id.Object, text string) error {
-	_, err := b.Publish(b.t.Context(), model.Publication{Object: object, Text: []byte(text)})
+	_, err := b.Publish(b.t.Context(), sources.Publication{Object: object, Text: []byte(text)})
 	return err
 }
 

@@ -9,7 +9,9 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/observe/changefeed"
+	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -48,13 +50,13 @@ func parseMark(s string) (m mark, err error) {
 
 // Changes gives what has changed behind a cursor, on all stations, and waits for a change if there is none. Of several changes of
 // the same key only the last one is given. Errors: errs.Invalid (bad_cursor).
-func (h *Host) Changes(ctx context.Context, q model.ChangesQuery) (model.Changes, error) {
+func (h *Host) Changes(ctx context.Context, q observe.ChangesQuery) (observe.Changes, error) {
 	last := h.changes.Follow()
 	var at mark
 	if q.Cursor != "" {
 		var err error
 		if at, err = parseMark(q.Cursor); err != nil {
-			return model.Changes{}, err
+			return observe.Changes{}, err
 		}
 	}
 	if at.station != h.station || at.started != h.started.UnixMicro() {
@@ -85,9 +87,9 @@ func (h *Host) Changes(ctx context.Context, q model.ChangesQuery) (model.Changes
 }
 
 // missed has somebody go on behind a change, of whom nobody knows what he has missed.
-func (h *Host) missed(at mark, last uint64) model.Changes {
+func (h *Host) missed(at mark, last uint64) observe.Changes {
 	now := mark{station: h.station, started: h.started.UnixMicro(), change: last, time: time.Now().Unix()}
-	c := model.Changes{Missed: true, Since: time.Now(), Next: now.String()}
+	c := observe.Changes{Missed: true, Since: time.Now(), Next: now.String()}
 	if at.time > 0 {
 		c.Since = time.Unix(at.time, 0).Add(-overlap)
 	}
@@ -95,7 +97,7 @@ func (h *Host) missed(at mark, last uint64) model.Changes {
 }
 
 // pick gives those changes for which a query asks.
-func (h *Host) pick(q *model.ChangesQuery, all []changefeed.Change) (c model.Changes) {
+func (h *Host) pick(q *observe.ChangesQuery, all []changefeed.Change) (c observe.Changes) {
 	var filter *storage.LogFilter
 	if q.Logs != nil {
 		filter = storage.NewLogFilter(q.Logs)
@@ -110,15 +112,15 @@ func (h *Host) pick(q *model.ChangesQuery, all []changefeed.Change) (c model.Cha
 			}
 		case changefeed.Entry:
 			if filter != nil && (named || len(q.Objects) == 0) && filter.Takes(change.Entry) {
-				c.Entries = append(c.Entries, model.LogEntry{Object: change.Object, Entry: *change.Entry})
+				c.Entries = append(c.Entries, logs.Entry{Object: change.Object, Entry: *change.Entry})
 			}
 		case changefeed.Key:
 			if named {
-				c.State = append(c.State, model.ChangedKey{Object: change.Object, StateChange: change.Key})
+				c.State = append(c.State, observe.ChangedKey{Object: change.Object, StateChange: change.Key})
 			}
 		case changefeed.File:
 			if named {
-				c.Files = append(c.Files, model.ChangedFile{Object: change.Object, File: change.File})
+				c.Files = append(c.Files, observe.ChangedFile{Object: change.Object, File: change.File})
 			}
 		case changefeed.Jobs:
 			if named {
@@ -130,12 +132,12 @@ func (h *Host) pick(q *model.ChangesQuery, all []changefeed.Change) (c model.Cha
 }
 
 // changed gives an object as it is now; is is false for a module.
-func (h *Host) changed(object id.Object) (o model.ChangedObject, is bool) {
+func (h *Host) changed(object id.Object) (o observe.ChangedObject, is bool) {
 	s, err := h.objects.Look(object)
 	if err != nil {
-		return model.ChangedObject{Source: model.Source{Object: object}, Gone: true}, true
+		return observe.ChangedObject{Source: model.Source{Object: object}, Gone: true}, true
 	}
-	o = model.ChangedObject{Source: s.Source, Home: h.station}
+	o = observe.ChangedObject{Source: s.Source, Home: h.station}
 	if elsewhere := h.Elsewhere(object); elsewhere != "" {
 		o.Home = elsewhere
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -25,13 +26,13 @@ function later() end`
 // watcher follows changes, as a client does that comes back with the last cursor.
 type watcher struct {
 	*bench
-	model.ChangesQuery
+	observe.ChangesQuery
 	missed  int
 	entries []string
 }
 
 func (b *bench) watch(objects ...id.Object) *watcher {
-	w := &watcher{bench: b, ChangesQuery: model.ChangesQuery{Objects: objects, Logs: &storage.LogsQuery{Limit: 7}}}
+	w := &watcher{bench: b, ChangesQuery: observe.ChangesQuery{Objects: objects, Logs: &storage.LogsQuery{Limit: 7}}}
 	w.look()
 	return w
 }

@@ -15,7 +15,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/server/config"
@@ -28,9 +27,9 @@ import (
 // clusterFolder is where a station keeps what belongs to its cluster. It is there exactly on members.
 func clusterFolder(data string) string { return filepath.Join(data, "cluster") }
 
-// membership says who the station is in its cluster, nil for a station on its own. One that is
-// told to joins a cluster first, or founds one.
-func membership(ctx context.Context, c *Config) (*cluster.Identity, error) {
+// loadIdentity returns the identity of the station in its cluster, or nil if it is standalone. A station that is
+// configured to join or found a cluster does that first.
+func loadIdentity(ctx context.Context, c *Config) (*cluster.Identity, error) {
 	folder := clusterFolder(c.Data)
 	me, err := cluster.Load(folder)
 	if me == nil && err == nil {
@@ -155,10 +154,10 @@ func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) str
 }
 
 // Cluster says which stations there are.
-func (h *Host) Cluster(ctx context.Context) model.Cluster {
+func (h *Host) Cluster(ctx context.Context) cluster.Info {
 	if h.node == nil {
 		r := h.report(ctx)
-		return model.Cluster{Leader: h.station, Members: []model.Member{{
+		return cluster.Info{Leader: h.station, Members: []cluster.Member{{
 			Station: h.station, Version: h.version, Active: true, Heartbeat: time.Now(), CPU: r.CPU, Memory: r.Memory,
 			Objects: r.Objects, Voter: true, Homes: r.Objects,
 		}}}

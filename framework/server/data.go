@@ -7,6 +7,7 @@ import (
 	"math"
 	"unicode/utf8"
 
+	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -126,11 +127,11 @@ func checkKey(key string, most int) error {
 	return nil
 }
 
-// Status says what an object does now, and where its copies are. It waits for nothing that the object does.
-func (h *Host) Status(ctx context.Context, object id.Object) (model.Status, error) {
+// Status returns what an object is doing now, and where its replicas are.
+func (h *Host) Status(ctx context.Context, object id.Object) (model.Status, membership.Home, error) {
 	s, err := h.dispatch.Status(object)
-	if err == nil {
-		s.Home = h.homeOf(ctx, object)
+	if err != nil {
+		return s, membership.Home{}, err
 	}
-	return s, err
+	return s, h.homeOf(ctx, object), nil
 }

@@ -169,7 +169,7 @@ func TestSetStateOfAnObject(t *testing.T) {
 	if err := set(strings.Repeat("k", storage.MaxKey), "1"); err != nil {
 		t.Errorf("a key at its limit: %v", err)
 	}
-	if s, err := h.Status(t.Context(), "a"); err != nil || s.Running || !s.Warm || s.Home.Station != "s1" {
+	if s, home, err := h.Status(t.Context(), "a"); err != nil || s.Running || !s.Warm || home.Station != "s1" {
 		t.Errorf("the status is %+v, %v", s, err)
 	}
 }

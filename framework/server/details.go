@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -15,8 +16,8 @@ import (
 const detailsTime = time.Second
 
 // Details gives what a list shows of objects beside their sources, in the order of the list.
-func (h *Host) Details(ctx context.Context, list []model.Source) ([]model.Details, error) {
-	all, ids := make([]model.Details, len(list)), make([]id.Object, len(list))
+func (h *Host) Details(ctx context.Context, list []model.Source) ([]sources.Details, error) {
+	all, ids := make([]sources.Details, len(list)), make([]id.Object, len(list))
 	loading, cancel := context.WithTimeout(ctx, detailsTime)
 	defer cancel()
 	g, ctx := errgroup.WithContext(ctx)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -18,10 +17,10 @@ const figuresTime = time.Second
 
 // figuresQuestion asks a station for the ids of the objects that come first there, or for the figures of some objects.
 type figuresQuestion struct {
-	Window  stats.Window      `json:"window"`
-	Sort    model.FiguresSort `json:"sort"`
-	Limit   int               `json:"limit"`
-	Objects []id.Object       `json:"objects"`
+	Window  stats.Window `json:"window"`
+	Sort    stats.Order  `json:"sort"`
+	Limit   int          `json:"limit"`
+	Objects []id.Object  `json:"objects"`
 }
 
 const (
@@ -32,16 +31,16 @@ const (
 // Figures says how the calls of the last hour went, on all stations that answer. First it learns which objects each station
 // lists, and then it gets the figures of all these from everyone, as an object may have moved. If it has moved, and is first
 // nowhere, it may be missing in the list.
-func (h *Host) Figures(ctx context.Context, q model.FiguresQuery) (model.Figures, error) {
-	if !slices.Contains([]model.FiguresSort{model.ByErrors, model.BySlow, model.ByBusy}, q.Sort) {
-		return model.Figures{}, errs.New(errs.Invalid, "bad_parameter", "Figures are sorted by errors, slow or busy, not by %q.", q.Sort)
+func (h *Host) Figures(ctx context.Context, q stats.Query) (stats.Report, error) {
+	if !slices.Contains([]stats.Order{stats.ByErrors, stats.BySlow, stats.ByBusy}, q.Sort) {
+		return stats.Report{}, errs.New(errs.Invalid, "bad_parameter", "Figures are sorted by errors, slow or busy, not by %q.", q.Sort)
 	}
 	ask := figuresQuestion{Window: stats.NewWindow(q.Since, time.Now()), Sort: q.Sort, Limit: q.Limit}
 	stations := h.stations()
 	answering := stations
 	if q.Object != "" {
 		if _, err := h.objects.Find(q.Object); err != nil {
-			return model.Figures{}, err
+			return stats.Report{}, err
 		}
 		ask.Objects = []id.Object{q.Object}
 	} else {
@@ -117,8 +116,8 @@ func (h *Host) sumFigures(q figuresQuestion) *stats.Sums {
 }
 
 // told gives the figures of all stations as people see them.
-func (h *Host) told(q *figuresQuestion, all *stats.Sums) model.Figures {
-	f := model.Figures{Since: time.Unix(60*q.Window.First, 0), Total: figureOf(&all.Total), Others: all.Total.CallCount}
+func (h *Host) told(q *figuresQuestion, all *stats.Sums) stats.Report {
+	f := stats.Report{Since: time.Unix(60*q.Window.First, 0), Total: figureOf(&all.Total), Others: all.Total.CallCount}
 	if all.Full > q.Window.First {
 		f.ObjectsSince = time.Unix(60*all.Full, 0)
 	}
@@ -128,7 +127,7 @@ func (h *Host) told(q *figuresQuestion, all *stats.Sums) model.Figures {
 	objects := all.Sorted(q.Sort)
 	for _, object := range objects[:min(len(objects), q.Limit)] {
 		s := all.Objects[object]
-		o := model.ObjectFigure{Object: object, Figure: figureOf(s), Home: h.station, Queued: s.Queued}
+		o := stats.ObjectStats{Object: object, CallStats: figureOf(s), Home: h.station, Queued: s.Queued}
 		if h.node != nil {
 			o.Home = h.node.Home(object)
 		}
@@ -139,8 +138,8 @@ func (h *Host) told(q *figuresQuestion, all *stats.Sums) model.Figures {
 	return f
 }
 
-func figureOf(s *stats.Sum) model.Figure {
-	f := model.Figure{CallCount: s.CallCount, Median: s.Times.Quantile(0.5), P95: s.Times.Quantile(0.95), Minutes: s.Minutes}
+func figureOf(s *stats.Sum) stats.CallStats {
+	f := stats.CallStats{CallCount: s.CallCount, Median: s.Times.Quantile(0.5), P95: s.Times.Quantile(0.95), Minutes: s.Minutes}
 	if s.LastError > 0 {
 		f.LastError = time.Unix(s.LastError, 0)
 	}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -37,30 +38,30 @@ function work() end`, "quiet.lua", returns("well"))
 	call("PUT")
 	b.answer("quiet")
 	b.answer("nobody")
-	want := model.CallCount{Calls: 10 + 1 + 6 + 1 + 1 + 2, Errors: 4 + 1 + 1}
-	var f model.Figures
+	want := stats.CallCount{Calls: 10 + 1 + 6 + 1 + 1 + 2, Errors: 4 + 1 + 1}
+	var f stats.Report
 	b.until("all calls and jobs are counted", func() bool {
 		var err error
-		f, err = b.Figures(t.Context(), model.FiguresQuery{Sort: model.ByErrors, Limit: 1})
+		f, err = b.Figures(t.Context(), stats.Query{Sort: stats.ByErrors, Limit: 1})
 		b.must(err)
 		return f.Total.Calls == want.Calls+1
 	})
 	if len(f.Objects) != 1 || f.Objects[0].Object != "shop" || f.Objects[0].Home != "s1" || f.Objects[0].CallCount != want || f.Objects[0].LastError.IsZero() {
 		t.Errorf("the first object is %+v, want %+v", f.Objects, want)
 	}
-	if f.Others != (model.CallCount{Calls: 1}) || len(f.Silent) > 0 || !f.ObjectsSince.IsZero() {
+	if f.Others != (stats.CallCount{Calls: 1}) || len(f.Silent) > 0 || !f.ObjectsSince.IsZero() {
 		t.Errorf("the others are %+v", f)
 	}
-	one, err := b.Figures(t.Context(), model.FiguresQuery{Sort: model.BySlow, Limit: 9, Object: "quiet", Since: began})
+	one, err := b.Figures(t.Context(), stats.Query{Sort: stats.BySlow, Limit: 9, Object: "quiet", Since: began})
 	if err != nil || len(one.Objects) != 1 || one.Objects[0].Object != "quiet" || len(one.Total.Minutes) > 2+int(time.Since(began)/time.Minute) {
 		t.Errorf("of one object and minute: %+v, %v", one, err)
 	}
-	_, err = b.Figures(t.Context(), model.FiguresQuery{Sort: model.BySlow, Object: "nobody"})
+	_, err = b.Figures(t.Context(), stats.Query{Sort: stats.BySlow, Object: "nobody"})
 	fails(t, "to look at no object", err, errs.NotFound, "not_found")
-	_, err = b.Figures(t.Context(), model.FiguresQuery{Sort: "size"})
+	_, err = b.Figures(t.Context(), stats.Query{Sort: "size"})
 	fails(t, "to sort by size", err, errs.Invalid, "bad_parameter")
 	b.must(b.Delete(t.Context(), "shop", ""))
-	f, err = b.Figures(t.Context(), model.FiguresQuery{Sort: model.ByErrors, Limit: 9})
+	f, err = b.Figures(t.Context(), stats.Query{Sort: stats.ByErrors, Limit: 9})
 	if err != nil || len(f.Objects) != 1 || f.Objects[0].Object != "quiet" || f.Others != want {
 		t.Errorf("once the object is deleted, %d are listed, and the others have %+v, %v", len(f.Objects), f.Others, err)
 	}

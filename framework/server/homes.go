@@ -6,7 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
@@ -17,16 +18,16 @@ import (
 // Here is what operators ask about the homes of objects and their copies on other stations.
 
 // Move has another station run an object, or only copy it, and returns when it does.
-func (h *Host) Move(ctx context.Context, m model.Move) (model.Moved, error) {
+func (h *Host) Move(ctx context.Context, m membership.Move) (membership.Moved, error) {
 	if h.node == nil {
-		return model.Moved{}, errNoCluster()
+		return membership.Moved{}, errNoCluster()
 	}
 	began, from := time.Now(), h.node.Home(m.Object)
 	switch {
 	case from == "":
-		return model.Moved{}, errs.New(errs.NotFound, "", "There is no object %q.", m.Object)
+		return membership.Moved{}, errs.New(errs.NotFound, "", "There is no object %q.", m.Object)
 	case m.From != "" && m.From != from:
-		return model.Moved{}, errs.New(errs.Conflict, "other_home", "The object %q runs on the station %q, not on %q.", m.Object, from, m.From)
+		return membership.Moved{}, errs.New(errs.Conflict, "other_home", "The object %q runs on the station %q, not on %q.", m.Object, from, m.From)
 	}
 	var err error
 	if m.CopyOnly {
@@ -34,7 +35,7 @@ func (h *Host) Move(ctx context.Context, m model.Move) (model.Moved, error) {
 	} else {
 		err = h.node.Move(ctx, m.Object, m.To)
 	}
-	return model.Moved{From: from, Took: time.Since(began)}, err
+	return membership.Moved{From: from, Took: time.Since(began)}, err
 }
 
 // copyPause is how long awaitCopy waits before it asks again.
@@ -72,12 +73,12 @@ func missing(own, at lineage.CommitID) uint64 {
 }
 
 // homeOf says where an object is.
-func (h *Host) homeOf(ctx context.Context, object id.Object) model.Home {
+func (h *Host) homeOf(ctx context.Context, object id.Object) membership.Home {
 	if h.node == nil {
-		return model.Home{Station: h.station}
+		return membership.Home{Station: h.station}
 	}
 	l, _ := h.node.Registry.Ownership(object)
-	home, at := model.Home{Station: l.Home}, h.copies.Positions(ctx, object)
+	home, at := membership.Home{Station: l.Home}, h.copies.Positions(ctx, object)
 	if l.Since > 0 {
 		home.Since = time.UnixMilli(l.Since)
 	}
@@ -86,7 +87,7 @@ func (h *Host) homeOf(ctx context.Context, object id.Object) model.Home {
 		if s.ID == l.Home {
 			continue
 		}
-		c := model.Copy{Station: s.ID}
+		c := membership.Copy{Station: s.ID}
 		if own, answers := at[s.ID]; answers && known {
 			c.Known, c.Missing = true, missing(own, newest)
 		}
@@ -128,7 +129,7 @@ func (h *Host) Drain(ctx context.Context, station id.Station, undo bool) error {
 }
 
 // tellCopying tells a function how far this station is until it has all, and the log how long it took. Tell may be nil.
-func (h *Host) tellCopying(ctx context.Context, tell func(model.Copying)) {
+func (h *Host) tellCopying(ctx context.Context, tell func(replication.Copying)) {
 	for began := time.Now(); ; {
 		now := h.copies.SyncProgress()
 		if tell != nil && now.Objects > 0 {
@@ -150,10 +151,10 @@ func (h *Host) tellCopying(ctx context.Context, tell func(model.Copying)) {
 
 // Aside gives the changes that were set aside on the stations that answer, by their ids. There are
 // none on a station on its own.
-func (h *Host) Aside(ctx context.Context) []model.Aside { return h.copies.Conflicts(ctx) }
+func (h *Host) Aside(ctx context.Context) []replication.Aside { return h.copies.Conflicts(ctx) }
 
 // AsideChange gives changes that were set aside, by their id, without those of the station's own keys.
-func (h *Host) AsideChange(ctx context.Context, name string) (model.AsideChange, error) {
+func (h *Host) AsideChange(ctx context.Context, name string) (replication.AsideChange, error) {
 	c, err := h.copies.Conflict(ctx, name)
 	c.State = slices.DeleteFunc(c.State, func(s storage.StateChange) bool { return s.Key < jobs.End })
 	return c, err
@@ -161,11 +162,11 @@ func (h *Host) AsideChange(ctx context.Context, name string) (model.AsideChange,
 
 // ApplyAside makes changes that were set aside, whatever the object has changed since, forgets them, and gives what
 // they were.
-func (h *Host) ApplyAside(ctx context.Context, name string) (model.Aside, error) {
+func (h *Host) ApplyAside(ctx context.Context, name string) (replication.Aside, error) {
 	return h.copies.ApplyConflict(ctx, name)
 }
 
 // DiscardAside deletes changes that were set aside, and gives what they were. Errors: errs.NotFound.
-func (h *Host) DiscardAside(ctx context.Context, name string) (model.Aside, error) {
+func (h *Host) DiscardAside(ctx context.Context, name string) (replication.Aside, error) {
 	return h.copies.DiscardConflict(ctx, name)
 }

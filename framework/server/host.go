@@ -40,7 +40,7 @@ type Host struct {
 	station  id.Station
 	version  string
 	dispatch *kernel.Dispatcher
-	objects  *sources.Objects
+	objects  *sources.Manager
 	store    Store
 	log      *slog.Logger
 	changes  *changefeed.Feed
@@ -134,7 +134,7 @@ func (h *Host) Plugins() []pluginhost.Status { return h.plugins.Plugins() }
 
 // Health says whether the station has what it needs to answer calls. It costs as little as Plugins, and
 // writes nothing. That it answers at all says that the kernel is alive.
-func (h *Host) Health() model.Health {
+func (h *Host) Health() health.Health {
 	if h.node == nil {
 		return health.Of(h.Plugins(), plugin.Health{OK: true})
 	}
@@ -142,7 +142,7 @@ func (h *Host) Health() model.Health {
 	if h.node.Excluded() { // it answers, but not as a station of the cluster
 		is.Checks[2].Minor = false
 	}
-	copied := model.Check{Name: model.CheckCopies}
+	copied := health.Check{Name: health.CheckCopies}
 	if c := h.copies.SyncProgress(); !c.Done {
 		copied.Problem = fmt.Sprintf("The station has copied %d of %d objects that have changed on the others.", c.Copied, c.Objects)
 		if len(c.Waits) > 0 {

@@ -11,8 +11,8 @@ import (
 	"path/filepath"
 
 	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/server/config"
@@ -42,7 +42,7 @@ type Config struct {
 	// Ready is called once the station answers, with its id, which a cluster may have changed, and
 	// the address of each transport, nil for one that does not listen.
 	Ready   func(station id.Station, addrs []net.Addr)
-	Copying func(model.Copying) // told again and again how far a station is that has to copy what others have; nil if nobody wants to know
+	Copying func(replication.Copying) // told again and again how far a station is that has to copy what others have; nil if nobody wants to know
 }
 
 // API gives what answers the clients of each transport, until ctx ends; at is nil for one that does not listen.
@@ -96,7 +96,7 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 		return false, err
 	}
 	defer scripts.Close() //nolint:errcheck // it was only read
-	me, err := membership(ctx, &c)
+	me, err := loadIdentity(ctx, &c)
 	if err != nil {
 		return false, err
 	}

@@ -11,12 +11,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-func (b *bench) metadata(object id.Object) model.Metadata {
+func (b *bench) metadata(object id.Object) sources.Metadata {
 	b.t.Helper()
 	m, err := b.Metadata(b.t.Context(), operator, object)
 	b.must(err)
@@ -31,7 +32,7 @@ func TestMetadata(t *testing.T) {
 	function GET() state.set("k", 1) log.info("one") end`
 	b := newBench(t, "sub/notes.lua", text)
 	b.expect("sub_notes", "")
-	want := model.Metadata{
+	want := sources.Metadata{
 		Object: "sub_notes", Path: "sub/notes.lua", Version: 1, Hash: storage.Hash([]byte(text)),
 		Declared: []byte(`{"actions":["clear"],"author":"ada","name":"Notes","nested":{"x":{"y":null}},"tags":["a","b"],"version":"1.5"}`),
 		Methods:  []string{"GET", "HEAD", "POST", "OPTIONS"}, Versions: 1, Keys: []string{"k"},
@@ -66,11 +67,11 @@ func TestMetadataIsBounded(t *testing.T) {
 			t.Fatalf("%d keys: %s, %v", n, r.Body, err)
 		}
 		m := b.metadata("a")
-		if bound := min(n, model.MaxCounted); len(m.Keys) != bound || m.Entries != uint64(bound) || m.MoreKeys != (n > bound) || m.MoreEntries != (n > bound) || !slices.IsSorted(m.Keys) {
+		if bound := min(n, sources.MaxCounted); len(m.Keys) != bound || m.Entries != uint64(bound) || m.MoreKeys != (n > bound) || m.MoreEntries != (n > bound) || !slices.IsSorted(m.Keys) {
 			t.Errorf("of %d: %d keys, more %v; %d entries, more %v", n, len(m.Keys), m.MoreKeys, m.Entries, m.MoreEntries)
 		}
 		var fields map[string]string
-		if err := json.Unmarshal(m.Declared, &fields); err != nil || len(m.Declared) > model.MaxDeclared || len(fields) < 60 {
+		if err := json.Unmarshal(m.Declared, &fields); err != nil || len(m.Declared) > sources.MaxDeclared || len(fields) < 60 {
 			t.Errorf("%d bytes declare %d fields, %v", len(m.Declared), len(fields), err)
 		}
 	}
@@ -96,9 +97,9 @@ func TestMetadataCountsLives(t *testing.T) {
 // TestMetadataShowsTrouble: what is wrong with the file shows, and is gone once mended.
 func TestMetadataShowsTrouble(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"), "lib/m.lua", "return {}", "new.lua", broken)
-	shows := func(object id.Object, want *model.Trouble) {
+	shows := func(object id.Object, want *sources.Trouble) {
 		t.Helper()
-		var got *model.Trouble
+		var got *sources.Trouble
 		b.until("the trouble shows", func() bool {
 			got = b.metadata(object).Trouble
 			return (got == nil) == (want == nil) && (got == nil || got.Kind == want.Kind)
@@ -115,7 +116,7 @@ func TestMetadataShowsTrouble(t *testing.T) {
 		}
 	}
 	hash := func(text string) string { return storage.Hash([]byte(text)) }
-	refused := &model.Trouble{Kind: model.Refused, Hash: hash(broken), File: "new.lua", Line: 2}
+	refused := &sources.Trouble{Kind: sources.Refused, Hash: hash(broken), File: "new.lua", Line: 2}
 	shows("new", refused)
 	if m := b.metadata("new"); m.Version != 0 || m.Declared != nil || m.Methods != nil {
 		t.Errorf("a script that has never loaded: %+v", m)
@@ -126,24 +127,24 @@ func TestMetadataShowsTrouble(t *testing.T) {
 	}
 
 	b.save("a.lua", broken)
-	shows("a", &model.Trouble{Kind: model.Refused, Hash: hash(broken), File: "a.lua", Line: 2, Serving: 1})
+	shows("a", &sources.Trouble{Kind: sources.Refused, Hash: hash(broken), File: "a.lua", Line: 2, Serving: 1})
 	b.save("a.lua", returns("two"))
 	shows("a", nil)
 
 	b.save("a.lua", returns("edit"))
 	b.must(b.put("a", returns("three")))
-	shows("a", &model.Trouble{Kind: model.Conflict, Hash: hash(returns("edit")), File: "a.lua", Serving: 3})
+	shows("a", &sources.Trouble{Kind: sources.Conflict, Hash: hash(returns("edit")), File: "a.lua", Serving: 3})
 	b.must(os.Remove(b.path("a.lua")))
 	shows("a", nil)
 
 	b.down.Store(true)
 	b.save("a.lua", returns("four"))
-	shows("a", &model.Trouble{Kind: model.Pending, Hash: hash(returns("four")), File: "a.lua", Serving: 3})
+	shows("a", &sources.Trouble{Kind: sources.Pending, Hash: hash(returns("four")), File: "a.lua", Serving: 3})
 	b.down.Store(false)
 	shows("a", nil)
 
 	b.save("lib/m.lua", "return {")
-	shows("lib_m", &model.Trouble{Kind: model.Refused, Hash: hash("return {"), File: "lib/m.lua", Line: 1, Serving: 1})
+	shows("lib_m", &sources.Trouble{Kind: sources.Refused, Hash: hash("return {"), File: "lib/m.lua", Line: 1, Serving: 1})
 	b.save("lib/m.lua", "return 1")
 	shows("lib_m", nil)
 
@@ -151,7 +152,7 @@ func TestMetadataShowsTrouble(t *testing.T) {
 	b.must(os.Symlink("new.lua", b.path("a.lua")))
 	b.must(os.WriteFile(b.path("new.lua"), []byte(returns("four")), 0o644))
 	b.must(b.put("a", returns("five")))
-	shows("a", &model.Trouble{Kind: model.Behind, Hash: hash(returns("four")), File: "a.lua", Serving: 5})
+	shows("a", &sources.Trouble{Kind: sources.Behind, Hash: hash(returns("four")), File: "a.lua", Serving: 5})
 }
 
 // TestMetadataOfABusyObject: it waits for no call.
@@ -218,10 +219,10 @@ func TestReadsOfModules(t *testing.T) {
 	}
 	for what, change := range map[string]func() error{
 		"publish": func() error {
-			_, err := h.Publish(ctx, model.Publication{Object: m, Text: []byte("return 3")})
+			_, err := h.Publish(ctx, sources.Publication{Object: m, Text: []byte("return 3")})
 			return err
 		},
-		"rollback": func() error { _, err := h.Rollback(ctx, model.Publication{Object: m}, 1); return err },
+		"rollback": func() error { _, err := h.Rollback(ctx, sources.Publication{Object: m}, 1); return err },
 	} {
 		if err := change(); !errs.Is(err, errs.Conflict) {
 			t.Errorf("%s: %v", what, err)

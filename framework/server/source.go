@@ -11,6 +11,7 @@ import (
 
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -129,17 +130,17 @@ func textsOf(path string, v storage.Version) (all map[string]string, names []str
 // Publish makes a text the newest version of an object, which runs it when Publish returns; calls that have begun end
 // on the version they began with. After an error the object runs what it ran; after errs.Unknown the version may have
 // been stored.
-func (h *Host) Publish(ctx context.Context, p model.Publication) (model.Published, error) {
+func (h *Host) Publish(ctx context.Context, p sources.Publication) (sources.Published, error) {
 	if _, err := id.ParseObject(string(p.Object)); err != nil {
-		return model.Published{}, err
+		return sources.Published{}, err
 	}
 	if err := luahost.CheckText("", p.Text); err != nil {
-		return model.Published{}, err
+		return sources.Published{}, err
 	}
 	return h.publish(ctx, p, h.objects.Publish)
 }
 
-func (h *Host) publish(ctx context.Context, p model.Publication, save func(context.Context, model.Publication) (model.Published, error)) (model.Published, error) {
+func (h *Host) publish(ctx context.Context, p sources.Publication, save func(context.Context, sources.Publication) (sources.Published, error)) (sources.Published, error) {
 	done, err := save(ctx, p)
 	if err == nil {
 		h.awaitOthers(ctx, p.Object, done.Version)
@@ -148,10 +149,10 @@ func (h *Host) publish(ctx context.Context, p model.Publication, save func(conte
 }
 
 // Rollback makes the text of an older version the newest version, as Publish does, also if it is not UTF-8.
-func (h *Host) Rollback(ctx context.Context, p model.Publication, version uint64) (model.Published, error) {
+func (h *Host) Rollback(ctx context.Context, p sources.Publication, version uint64) (sources.Published, error) {
 	v, err := h.sourceVersion(ctx, p.Object, version)
 	if err != nil {
-		return model.Published{}, err
+		return sources.Published{}, err
 	}
 	p.Text, p.Message = v.Text, cmp.Or(p.Message, fmt.Sprintf("Rolled back to version %d", version))
 	return h.publish(ctx, p, h.objects.Rollback)

@@ -9,7 +9,6 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/stats"
@@ -31,8 +30,8 @@ const reasonsPath = "/health/reasons"
 
 // told is what a station says of itself and its objects.
 type told struct {
-	Reasons []model.Reason `json:"reasons"`
-	Alerts  *alert.Memory  `json:"alerts"` // nil without alerts
+	Reasons []health.Reason `json:"reasons"`
+	Alerts  *alert.Memory   `json:"alerts"` // nil without alerts
 }
 
 // tell answers a station that wants to know how all are.
@@ -46,13 +45,13 @@ func (h *Host) tell(ctx context.Context) told {
 }
 
 // Summary says whether all is well, on all stations of the cluster.
-func (h *Host) Summary(ctx context.Context) model.Summary {
+func (h *Host) Summary(ctx context.Context) health.Summary {
 	s, _ := h.look(ctx)
 	return s
 }
 
 // look gives the Summary, and what the other stations know that have alerts.
-func (h *Host) look(ctx context.Context) (model.Summary, map[id.Station]alert.Memory) {
+func (h *Host) look(ctx context.Context) (health.Summary, map[id.Station]alert.Memory) {
 	stations := []id.Station{h.station}
 	if h.node != nil {
 		stations = append(stations, h.node.Active()...)
@@ -69,7 +68,7 @@ func (h *Host) look(ctx context.Context) (model.Summary, map[id.Station]alert.Me
 }
 
 // memberReasons names stations that do not answer, or are behind. To one that was removed nobody answers, which says nothing of the others.
-func (h *Host) memberReasons(ctx context.Context, answered map[id.Station]told) (all []model.Reason) {
+func (h *Host) memberReasons(ctx context.Context, answered map[id.Station]told) (all []health.Reason) {
 	if h.node != nil && h.node.Removed() {
 		return nil
 	}
@@ -77,17 +76,17 @@ func (h *Host) memberReasons(ctx context.Context, answered map[id.Station]told) 
 		_, has := answered[m.Station]
 		switch {
 		case !has && !m.Drained: // else somebody has stopped it on purpose
-			all = append(all, model.Reason{
-				Kind: model.ReasonStation, Grade: model.Bad, Station: m.Station, Since: m.Heartbeat,
+			all = append(all, health.Reason{
+				Kind: health.ReasonStation, Grade: health.Bad, Station: m.Station, Since: m.Heartbeat,
 				Problem: fmt.Sprintf("The station %s does not answer. Start it again, or look at its log and its network. If it is lost for good, CLUSTER.md says how another one replaces it.", m.Station),
 			})
 		case m.Active && m.Lag >= behind:
-			r := model.Reason{
-				Kind: model.ReasonCopies, Grade: model.Warning, Station: m.Station, Weight: uint64(m.Lag.Seconds()), Since: time.Now().Add(-m.Lag),
+			r := health.Reason{
+				Kind: health.ReasonCopies, Grade: health.Warning, Station: m.Station, Weight: uint64(m.Lag.Seconds()), Since: time.Now().Add(-m.Lag),
 				Problem: fmt.Sprintf("The station %s lacks the changes of the last %s. Its network or its disk is too slow.", m.Station, health.Duration(m.Lag)),
 			}
 			if m.Lag >= farBehind {
-				r.Grade = model.Bad
+				r.Grade = health.Bad
 			}
 			all = append(all, r)
 		}
@@ -96,7 +95,7 @@ func (h *Host) memberReasons(ctx context.Context, answered map[id.Station]told) 
 }
 
 // ownReasons gives what is not well on this station, and with the objects that run here. It waits for no object, and wakes none.
-func (h *Host) ownReasons(ctx context.Context) []model.Reason {
+func (h *Host) ownReasons(ctx context.Context) []health.Reason {
 	all := health.Reasons(h.Health())
 	if h.data != "" {
 		disk, err := h.Disk(ctx)
@@ -108,15 +107,15 @@ func (h *Host) ownReasons(ctx context.Context) []model.Reason {
 	all = append(all, h.scriptReasons()...)
 	for i := range all {
 		r := &all[i]
-		if r.Station = h.station; r.Kind == model.ReasonCluster && h.Cluster(ctx).Leader == "" { // no job runs, and nobody can save
-			r.Grade = model.Bad
+		if r.Station = h.station; r.Kind == health.ReasonCluster && h.Cluster(ctx).Leader == "" { // no job runs, and nobody can save
+			r.Grade = health.Bad
 		}
 	}
 	return all
 }
 
 // callReasons names objects whose calls fail, have failed or wait, or whose mails were refused.
-func (h *Host) callReasons() (all []model.Reason) {
+func (h *Host) callReasons() (all []health.Reason) {
 	now := time.Now()
 	for _, u := range h.dispatch.Unwell(now.Add(-longWait)) {
 		if u.Errors.Count > 0 {
@@ -125,13 +124,13 @@ func (h *Host) callReasons() (all []model.Reason) {
 		if m := &u.Unsent; m.Count > 0 {
 			r := health.MailReason(u.Object, m.Count, m.First, m.Last, now, m.Why)
 			if now.Sub(m.Last) < kernel.FailingTime {
-				r.Grade = model.Bad
+				r.Grade = health.Bad
 			}
 			all = append(all, r)
 		}
 		if u.Waiting > 0 && now.Sub(u.Oldest) >= longWait {
-			all = append(all, model.Reason{
-				Kind: model.ReasonWaiting, Grade: model.Warning, Object: u.Object, Since: u.Oldest, Weight: uint64(u.Waiting),
+			all = append(all, health.Reason{
+				Kind: health.ReasonWaiting, Grade: health.Warning, Object: u.Object, Since: u.Oldest, Weight: uint64(u.Waiting),
 				Problem: fmt.Sprintf("Calls of %s wait for their turn: %d now, the first for %.1f seconds.", u.Object, u.Waiting, now.Sub(u.Oldest).Seconds()),
 				Advice:  fmt.Sprintf("\"station calls %s\" says which calls take long.", u.Object),
 			})
@@ -141,16 +140,16 @@ func (h *Host) callReasons() (all []model.Reason) {
 }
 
 // errorReason says how often the newest version of an object has failed: in the last minutes, or else in the last day.
-func (h *Host) errorReason(now time.Time, object id.Object, e *kernel.Errors) model.Reason {
+func (h *Host) errorReason(now time.Time, object id.Object, e *kernel.Errors) health.Reason {
 	if now.Sub(e.Last) >= kernel.FailingTime {
 		return health.EarlierReason(object, e.Count, e.First, e.Last, now)
 	}
-	r := model.Reason{Kind: model.ReasonErrors, Grade: model.Bad, Object: object, Since: e.Failing}
+	r := health.Reason{Kind: health.ReasonErrors, Grade: health.Bad, Object: object, Since: e.Failing}
 	many := "Calls or jobs"
 	if n := h.dispatch.Figures.OfVersion(stats.NewWindow(now.Add(-kernel.FailingTime), now), object, e.Version); n.Errors > 0 { // else too many objects were called to keep the figures of each
 		many, r.Weight = fmt.Sprintf("%d of %d calls and jobs", n.Errors, n.Calls), n.Errors
 		if n.Errors < badErrors && n.Errors*badShare < n.Calls {
-			r.Grade = model.Warning
+			r.Grade = health.Warning
 		}
 	}
 	r.Problem = fmt.Sprintf("%s of %s failed in the last %.0f minutes.", many, object, kernel.FailingTime.Minutes())
@@ -159,7 +158,7 @@ func (h *Host) errorReason(now time.Time, object id.Object, e *kernel.Errors) mo
 }
 
 // jobReasons names objects with jobs that failed for good.
-func (h *Host) jobReasons(ctx context.Context) (all []model.Reason) {
+func (h *Host) jobReasons(ctx context.Context) (all []health.Reason) {
 	list, err := h.failedJobs.list(ctx, h)
 	if err != nil { // storage is not well then, which is a reason of its own
 		h.log.Debug("not all failed jobs are known", "error", err)
@@ -169,8 +168,8 @@ func (h *Host) jobReasons(ctx context.Context) (all []model.Reason) {
 		if seen.failed > 1 {
 			many, them = fmt.Sprintf("%d jobs", seen.failed), "them"
 		}
-		all = append(all, model.Reason{
-			Kind: model.ReasonJobs, Grade: model.Bad, Object: object, Since: seen.since, Weight: uint64(seen.failed),
+		all = append(all, health.Reason{
+			Kind: health.ReasonJobs, Grade: health.Bad, Object: object, Since: seen.since, Weight: uint64(seen.failed),
 			Problem: fmt.Sprintf("%s of %s failed for good, the last one: %s: %s", many, object, seen.what, health.Ended(seen.why)),
 			Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to forget %s.", object, them),
 		})
@@ -179,12 +178,12 @@ func (h *Host) jobReasons(ctx context.Context) (all []model.Reason) {
 }
 
 // scriptReasons names objects and modules that do not run what their files hold.
-func (h *Host) scriptReasons() (all []model.Reason) {
+func (h *Host) scriptReasons() (all []health.Reason) {
 	for object, t := range h.objects.Troubles() {
-		r := model.Reason{Kind: model.ReasonScript, Grade: model.Warning, Object: object, Since: t.Time}
+		r := health.Reason{Kind: health.ReasonScript, Grade: health.Warning, Object: object, Since: t.Time}
 		serves := fmt.Sprintf("version %d goes on", t.Serving)
 		if t.Serving == 0 {
-			r.Grade, serves = model.Bad, "no version runs"
+			r.Grade, serves = health.Bad, "no version runs"
 		}
 		at := t.File
 		if t.Line > 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -18,7 +19,7 @@ func TestSummary(t *testing.T) {
 		"mail.lua", `function GET() schedule.after(0, "send", nil, { retries = 0 }) schedule.after(3600, "send") end
 function send() error("no such address") end`,
 		"busy.lua", `function GET() return "free" end`)
-	summary := func(want model.Grade, sentence string) (s model.Summary) {
+	summary := func(want health.Grade, sentence string) (s health.Summary) {
 		t.Helper()
 		b.until(sentence, func() bool { s = b.Summary(t.Context()); return s.Sentence == sentence })
 		if s.Grade != want {
@@ -26,24 +27,24 @@ function send() error("no such address") end`,
 		}
 		return s
 	}
-	summary(model.Well, "All is well.")
+	summary(health.Well, "All is well.")
 
 	b.answer("shop")
-	s := summary(model.Bad, "The object shop has errors.")
+	s := summary(health.Bad, "The object shop has errors.")
 	if r := s.Reasons[0]; r.Text() != `1 of 1 calls and jobs of shop failed in the last 15 minutes. "station logs shop --level error" says why.` || r.Object != "shop" || r.Station != "s1" || time.Since(r.Since) > time.Minute {
 		t.Errorf("the reason is %+v", r)
 	}
 	night := b.dispatch.Unwell(time.Now())[0].Errors
-	if r := b.errorReason(night.Last.Add(kernel.FailingTime), "shop", &night); r.Kind != model.ReasonEarlier || r.Grade != model.Warning || !strings.HasPrefix(r.Problem, "A call or job of shop failed ") {
+	if r := b.errorReason(night.Last.Add(kernel.FailingTime), "shop", &night); r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job of shop failed ") {
 		t.Errorf("in the morning the reason is %+v", r)
 	}
 	b.must(b.put("shop", `function GET() error("still no price") end`))
 	b.answer("shop")
-	if s = summary(model.Bad, "The object shop has errors."); !strings.HasPrefix(s.Reasons[0].Problem, "1 of 1 calls and jobs of shop ") { // without that of the version before
+	if s = summary(health.Bad, "The object shop has errors."); !strings.HasPrefix(s.Reasons[0].Problem, "1 of 1 calls and jobs of shop ") { // without that of the version before
 		t.Errorf("the reason of the new version is %+v", s.Reasons[0])
 	}
 	b.must(b.put("shop", returns("3")))
-	summary(model.Well, "All is well.") // though the version before has failed
+	summary(health.Well, "All is well.") // though the version before has failed
 	b.expect("shop", "3")
 
 	for range 20 {
@@ -53,37 +54,37 @@ function send() error("no such address") end`,
 		_, _ = b.Invoke(t.Context(), model.Call{Object: "news", Method: "GET", Query: []model.Field{{Name: "fail", Value: "1"}}, Caller: operator})
 	}
 	fail()
-	summary(model.Warning, "The object news has errors.")
+	summary(health.Warning, "The object news has errors.")
 	for range 100 {
 		b.answer("news")
 	}
 	for range badErrors - 2 {
 		fail()
 	}
-	summary(model.Warning, "The object news has errors.")
+	summary(health.Warning, "The object news has errors.")
 	fail()
-	summary(model.Bad, "The object news has errors.") // though less than a tenth of its calls
+	summary(health.Bad, "The object news has errors.") // though less than a tenth of its calls
 	b.must(b.put("news", returns("none")))
 
 	b.answer("mail")
-	s = summary(model.Bad, "The object mail has errors and a job of mail has failed for good.")
+	s = summary(health.Bad, "The object mail has errors and a job of mail has failed for good.")
 	if p := s.Reasons[1].Text(); !strings.HasPrefix(p, "A job of mail failed for good, the last one: send: ") || !strings.Contains(p, "no such address") || !strings.Contains(p, `"station jobs retry mail"`) {
 		t.Errorf("the reason is %s", p)
 	}
 	b.restart()
-	summary(model.Bad, "A job of mail has failed for good.")
+	summary(health.Bad, "A job of mail has failed for good.")
 	if now, err := b.dispatch.Status("mail"); err != nil || now.Warm {
 		t.Errorf("the summary has woken the object: %+v %v", now, err)
 	}
 	b.must(b.kill("mail"))
 
 	b.save("news.lua", broken)
-	s = summary(model.Warning, "The object news does not run what its file holds.")
+	s = summary(health.Warning, "The object news does not run what its file holds.")
 	if p := s.Reasons[0].Problem; !strings.Contains(p, "news.lua:2: ") || !strings.Contains(p, "version 2 goes on") {
 		t.Errorf("the reason is %s", p)
 	}
 	b.save("news.lua", returns("none"))
-	summary(model.Well, "All is well.")
+	summary(health.Well, "All is well.")
 }
 
 // TestSummaryOfWaitingCalls: an object is named whose calls wait for long.
@@ -115,14 +116,14 @@ function GET() return #log.query{} end`)
 		return err == nil && now.Running && now.Queued == 0
 	})
 	call("GET")
-	var s model.Summary
-	b.until("the summary says that calls wait", func() bool { s = b.Summary(t.Context()); return s.Grade == model.Warning })
+	var s health.Summary
+	b.until("the summary says that calls wait", func() bool { s = b.Summary(t.Context()); return s.Grade == health.Warning })
 	if r := s.Reasons[0]; s.Sentence != "Calls of diary wait for long." || !strings.HasPrefix(r.Problem, "Calls of diary wait for their turn: 1 now, the first for ") {
 		t.Errorf("%s %+v", s.Sentence, r)
 	}
 	close(stored)
 	ended.Wait()
-	if s := b.Summary(t.Context()); s.Grade != model.Well {
+	if s := b.Summary(t.Context()); s.Grade != health.Well {
 		t.Errorf("then %+v", s)
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scripttest"
 	"github.com/dbbasic/station/sdk/errs"
@@ -21,30 +20,30 @@ const (
 
 // Test runs the tests of the script that an object runs, beside its calls: nothing of the object is read or changed.
 // Tests that fail are no error.
-func (h *Host) Test(ctx context.Context, object id.Object) (model.TestReport, error) {
+func (h *Host) Test(ctx context.Context, object id.Object) (scripttest.Report, error) {
 	s, err := h.objects.Find(object)
 	if err != nil {
-		return model.TestReport{}, err
+		return scripttest.Report{}, err
 	}
 	return h.test(ctx, s)
 }
 
 // TestDraft is Test for a source that is not saved. Errors are those of a save, too.
-func (h *Host) TestDraft(ctx context.Context, p model.Publication) (model.TestReport, error) {
+func (h *Host) TestDraft(ctx context.Context, p sources.Publication) (scripttest.Report, error) {
 	s, err := h.draft(ctx, p)
 	if err != nil {
-		return model.TestReport{}, err
+		return scripttest.Report{}, err
 	}
 	return h.test(ctx, s)
 }
 
 // draft gives what an object would run if a publication were saved.
-func (h *Host) draft(ctx context.Context, p model.Publication) (s sources.Served, err error) {
+func (h *Host) draft(ctx context.Context, p sources.Publication) (s sources.Served, err error) {
 	waited := h.dispatch.Occupy(ctx, func(func()) { s, err = h.objects.Draft(ctx, p) })
 	return s, cmp.Or(waited, err)
 }
 
-func (h *Host) test(ctx context.Context, s sources.Served) (model.TestReport, error) {
+func (h *Host) test(ctx context.Context, s sources.Served) (scripttest.Report, error) {
 	ctx, cancel := context.WithTimeout(ctx, TestTime)
 	defer cancel()
 	select {
@@ -53,9 +52,9 @@ func (h *Host) test(ctx context.Context, s sources.Served) (model.TestReport, er
 	case <-ctx.Done():
 		e := errs.Wrap(errs.Busy, "kernel.Test", ctx.Err(), "The tests of %d other scripts are running; try again later.", TestRuns)
 		e.RetryAfter = time.Second
-		return model.TestReport{}, e
+		return scripttest.Report{}, e
 	}
-	var report model.TestReport
+	var report scripttest.Report
 	var err error
 	waited := h.dispatch.Occupy(ctx, func(pass func()) {
 		load := func() (*luahost.VM, error) { return s.Script.Load(pass) }
@@ -64,7 +63,7 @@ func (h *Host) test(ctx context.Context, s sources.Served) (model.TestReport, er
 		})
 	})
 	if waited != nil {
-		return model.TestReport{}, waited
+		return scripttest.Report{}, waited
 	}
 	return report, err
 }

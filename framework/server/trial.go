@@ -19,7 +19,7 @@ func mostTries() int { return max(1, runtime.GOMAXPROCS(0)/2) }
 
 // Try makes a call that changes nothing. What the call itself failed with is in Tried. Errors: errs.Source
 // for a draft that would not be saved; errs.NotFound and errs.Invalid for a job that cannot run; those of RecordedCall.
-func (h *Host) Try(ctx context.Context, t model.Trial) (*model.Tried, error) {
+func (h *Host) Try(ctx context.Context, t sources.Trial) (*model.Tried, error) {
 	select {
 	case h.trying <- struct{}{}:
 		defer func() { <-h.trying }()
@@ -89,7 +89,7 @@ func (h *Host) admitTrial(ctx context.Context, t *kernel.Trial, draft *sources.S
 	return h.Admit(ctx, c.Caller, c.Object, c.Method, c.Route)
 }
 
-func replied(r *model.Reply) outgoing.Response {
+func replied(r *sources.Reply) outgoing.Response {
 	answer := outgoing.Response{Status: r.Status, Header: map[string]string{}, Body: outgoing.Plain(string(r.Body)), Error: r.Error}
 	for _, f := range r.Header {
 		answer.Header[f.Name] = f.Value

@@ -8,7 +8,6 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -32,7 +31,7 @@ func TestAccessWithoutMeaning(t *testing.T) {
 	}
 	b.save("a.lua", wrong)
 	b.rest()
-	if got := b.troubleOf("a"); got.Kind != model.Refused || got.File != "a.lua" || got.Line != 2 || got.Serving != 1 {
+	if got := b.troubleOf("a"); got.Kind != Refused || got.File != "a.lua" || got.Line != 2 || got.Serving != 1 {
 		t.Errorf("the file is saved: %+v", got)
 	}
 	b.expect("a", "one")

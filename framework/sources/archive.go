@@ -28,7 +28,7 @@ type Exporter interface {
 }
 
 // Stored says why there is nothing to export of an object. One whose script was removed still has its data. Errors: errs.NotFound.
-func (o *Objects) Stored(ctx context.Context, object id.Object) error {
+func (o *Manager) Stored(ctx context.Context, object id.Object) error {
 	_, missing := o.Look(object)
 	if missing == nil || isModule(object) {
 		return missing
@@ -41,7 +41,7 @@ func (o *Objects) Stored(ctx context.Context, object id.Object) error {
 }
 
 // Export gives an archive of an object. Errors are those of the storage's Export.
-func (o *Objects) Export(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
+func (o *Manager) Export(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
 	for {
 		uses, modules, err := o.exportModules(ctx, object)
 		if err != nil {
@@ -68,7 +68,7 @@ type exported struct {
 
 // exportModules gives the modules that the newest version of an object runs with, as the first files of an archive.
 // One that storage has lost is left out: an import asks for it, unless the station there has it.
-func (o *Objects) exportModules(ctx context.Context, object id.Object) ([]storage.Use, []byte, error) {
+func (o *Manager) exportModules(ctx context.Context, object id.Object) ([]storage.Use, []byte, error) {
 	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
 	if err != nil || len(list) == 0 || len(list[0].Uses) == 0 {
 		return nil, nil, err
@@ -180,7 +180,7 @@ func (e *examiner) link(script *Script) error {
 }
 
 // addModules saves the modules that an import brings, all before anybody else changes a source.
-func (o *Objects) addModules(ctx context.Context, e *examiner) error {
+func (o *Manager) addModules(ctx context.Context, e *examiner) error {
 	if len(e.lacking) == 0 {
 		return nil
 	}
@@ -207,7 +207,7 @@ func (o *Objects) addModules(ctx context.Context, e *examiner) error {
 }
 
 // removeModules removes what addModules has saved for an import that failed then.
-func (o *Objects) removeModules(ctx context.Context, added []carried) {
+func (o *Manager) removeModules(ctx context.Context, added []carried) {
 	for _, m := range added {
 		if _, err := o.Look(m.object); err != nil {
 			continue

@@ -15,7 +15,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -55,7 +54,7 @@ func TestImportBringsModules(t *testing.T) {
 	b := newBench(t, "lib/util/mark.lua", `return {mark = "?"}`, "late.lua", `return require "text"`)
 	done, err := b.Import(t.Context(), b.Store.(frail), "hi", bytes.NewReader(whole))
 	b.must(err)
-	want := model.Imported{Published: done.Published, Added: []string{"lib/text.lua", "lib/util/words.lua"}, Different: []string{"lib/util/mark.lua"}}
+	want := Imported{Published: done.Published, Added: []string{"lib/text.lua", "lib/util/words.lua"}, Different: []string{"lib/util/mark.lua"}}
 	if d := cmp.Diff(want, done); d != "" {
 		t.Errorf("the import says (-want +got):\n%s", d)
 	}

@@ -36,7 +36,7 @@ import (
 // bench is a scripts folder with a station's objects that live on it; the
 // memory outlives a restart.
 type bench struct {
-	*Objects
+	*Manager
 	t      *testing.T
 	dir    string
 	memory *storagetest.Memory
@@ -53,7 +53,7 @@ type bench struct {
 	station id.Station                // s1 where it is empty
 	cluster cluster.Store             // nil for a station on its own
 	members *atomic.Pointer[[]*bench] // stations of the cluster, the one that has founded it first
-	present atomic.Pointer[Objects]   // as other stations see them
+	present atomic.Pointer[Manager]   // as other stations see them
 	leave   func()                    // ends the part in it
 
 	before, after atomic.Pointer[hook] // of each batch of commits, see storagetest.Memory
@@ -192,11 +192,11 @@ func (b *bench) begin() error {
 		go func() { r.Run(run); close(ended) }()
 		b.leave = func() { stop(); <-ended }
 	}
-	b.Objects = New(Options{
+	b.Manager = New(Options{
 		Dispatch: d, Store: store, Log: log, Limits: luahost.DefaultLimits(), Settings: luahost.Settings{Env: b.env}, Folder: folder,
 		Registry: r, Founder: b.members == nil || (*b.members.Load())[0] == b, History: b.askOthers,
 	})
-	b.present.Store(b.Objects)
+	b.present.Store(b.Manager)
 	began := b.Open(b.t.Context())
 	if began == nil {
 		b.stop = b.Watch(context.Background())
@@ -341,7 +341,7 @@ func (b *bench) entries(object id.Object) string {
 
 // put saves a text as a call over HTTP does, based on the newest version.
 func (b *bench) put(object id.Object, text string) error {
-	_, err := b.Publish(b.t.Context(), model.Publication{Object: object, Text: []byte(text), Author: "someone"})
+	_, err := b.Publish(b.t.Context(), Publication{Object: object, Text: []byte(text), Author: "someone"})
 	return err
 }
 
@@ -355,15 +355,15 @@ func (b *bench) putUnwritten(object id.Object, text string) error {
 }
 
 // rollback does what kernel.Host's Rollback does.
-func (b *bench) rollback(object id.Object, version uint64) (model.Published, error) {
+func (b *bench) rollback(object id.Object, version uint64) (Published, error) {
 	if _, err := b.Look(object); err != nil {
-		return model.Published{}, err
+		return Published{}, err
 	}
 	v, err := b.Store.Version(b.t.Context(), object, version)
 	if err != nil {
-		return model.Published{}, err
+		return Published{}, err
 	}
-	return b.Rollback(b.t.Context(), model.Publication{Object: object, Text: v.Text})
+	return b.Rollback(b.t.Context(), Publication{Object: object, Text: v.Text})
 }
 
 // returns is a script whose GET answers a text.

@@ -27,7 +27,7 @@ const (
 
 // catchUp brings an object to where a new source of it begins, if this station has missed what came
 // before: it ends the lives of which the registry says that they are over, and stores the versions between.
-func (o *Objects) catchUp(ctx context.Context, s registry.Source) error {
+func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 	if o.Registry == nil {
 		return nil
 	}
@@ -72,7 +72,7 @@ func (o *Objects) catchUp(ctx context.Context, s registry.Source) error {
 }
 
 // VersionsBetween answers the History of another station.
-func (o *Objects) VersionsBetween(ctx context.Context, object id.Object, after, before uint64) (all []storage.Version, err error) {
+func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, before uint64) (all []storage.Version, err error) {
 	var numbers []uint64
 	err = kernel.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
 		if after < v.Number && v.Number < before {
@@ -92,7 +92,7 @@ func (o *Objects) VersionsBetween(ctx context.Context, object id.Object, after, 
 }
 
 // AwaitVersion waits until this station runs a version of an object, or a later one; 0 if the object is deleted.
-func (o *Objects) AwaitVersion(ctx context.Context, object id.Object, version uint64) {
+func (o *Manager) AwaitVersion(ctx context.Context, object id.Object, version uint64) {
 	for {
 		s, err := o.Look(object)
 		if version == 0 && err != nil || version > 0 && err == nil && s.Version >= version || !sleep(ctx, followPause) {
@@ -102,7 +102,7 @@ func (o *Objects) AwaitVersion(ctx context.Context, object id.Object, version ui
 }
 
 // follow brings objects in line with the registry as that changes, until ctx ends.
-func (o *Objects) follow(ctx context.Context) {
+func (o *Manager) follow(ctx context.Context) {
 	open := map[id.Object]registry.Source{} // that are not in line yet
 	for ctx.Err() == nil {
 		wait, stop := ctx, func() {}
@@ -132,7 +132,7 @@ func (o *Objects) follow(ctx context.Context) {
 }
 
 // followOne brings one object or module in line with its newest source.
-func (o *Objects) followOne(ctx context.Context, s registry.Source) error {
+func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 	at := placeOf(s.Object, s.Path)
 	if served, err := o.Look(s.Object); err == nil {
 		if !s.Deleted && !s.Removed && served.Version == s.Version.Number && served.Hash == s.Version.Hash {
@@ -166,7 +166,7 @@ func (o *Objects) followOne(ctx context.Context, s registry.Source) error {
 }
 
 // followRemoval takes an object or module out of service whose script somebody has removed.
-func (o *Objects) followRemoval(ctx context.Context, at place, s registry.Source) error {
+func (o *Manager) followRemoval(ctx context.Context, at place, s registry.Source) error {
 	if err := o.catchUp(ctx, s); err != nil {
 		return err
 	}
@@ -182,7 +182,7 @@ func (o *Objects) followRemoval(ctx context.Context, at place, s registry.Source
 
 // removeStored removes the file of an object that somebody has removed or deleted on another station. A text that is no
 // version of it stays: it is an edit that only this file has.
-func (o *Objects) removeStored(ctx context.Context, at place) error {
+func (o *Manager) removeStored(ctx context.Context, at place) error {
 	file, unread := o.Folder.Read(at.path)
 	if unread == nil {
 		number, err := o.numberOf(ctx, at.object, file.Hash)
@@ -199,7 +199,7 @@ func (o *Objects) removeStored(ctx context.Context, at place) error {
 
 // adoptAll tells the registry of the sources that this station had before it was in a cluster, and of those that the
 // registry has forgotten.
-func (o *Objects) adoptAll(ctx context.Context) {
+func (o *Manager) adoptAll(ctx context.Context) {
 	all := o.Logged()
 	modules := slices.DeleteFunc(slices.Clone(all), func(object id.Object) bool { return !isModule(object) })
 	objects := slices.DeleteFunc(all, isModule)
@@ -224,7 +224,7 @@ func (o *Objects) adoptAll(ctx context.Context) {
 }
 
 // share tells the cluster of an object that this station has, and that so has its home here.
-func (o *Objects) share(ctx context.Context, at place) error {
+func (o *Manager) share(ctx context.Context, at place) error {
 	if o.Registry == nil {
 		return nil
 	}

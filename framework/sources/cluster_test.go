@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -260,7 +259,7 @@ func TestNoLeader(t *testing.T) {
 		t.Errorf("a deletion without a leader: %v", err)
 	}
 	s[1].save("a.lua", returns("three"))
-	s[1].until("the edit is pending", func() bool { return s[1].troubleOf("a").Kind == model.Pending })
+	s[1].until("the edit is pending", func() bool { return s[1].troubleOf("a").Kind == Pending })
 	s[1].expect("a", "one")
 	s[1].end()
 	s[1].start()
@@ -431,7 +430,7 @@ func TestJoinWithScripts(t *testing.T) {
 	b := memberOf(t, shared, first.members, "a.lua", returns("mine"), "b.lua", returns("b"), "same.lua", returns("same"))
 	b.expect("a", "one")
 	b.expect("same", "same")
-	b.until("the file is in conflict", func() bool { return b.troubleOf("a").Kind == model.Conflict })
+	b.until("the file is in conflict", func() bool { return b.troubleOf("a").Kind == Conflict })
 	b.until("the other one is not published", func() bool { return strings.Contains(b.log.String(), "joined its cluster: save it again") })
 	if got := b.file("a.lua"); got != returns("mine") {
 		t.Errorf("the file holds %q", got)

@@ -70,7 +70,7 @@ func TestUndoBesideASave(t *testing.T) {
 	s[1].save("a.lua", returns("one"))
 	s[1].stop = s[1].Watch(t.Context())
 	all(s, "a", "three")
-	s[1].until("the file is in conflict", func() bool { return s[1].troubleOf("a").Kind == model.Conflict })
+	s[1].until("the file is in conflict", func() bool { return s[1].troubleOf("a").Kind == Conflict })
 	if got := s[1].file("a.lua"); got != returns("one") {
 		t.Errorf("the file holds %q", got)
 	}

@@ -16,7 +16,7 @@ import (
 // Delete ends an object whose newest version has the hash ifMatch, or any if that is empty. It removes the script's file
 // first: whoever finds the file missing knows from what is stored whether it has to come back. Errors are those of
 // kernel.Host's Delete.
-func (o *Objects) Delete(ctx context.Context, object id.Object, ifMatch string) error {
+func (o *Manager) Delete(ctx context.Context, object id.Object, ifMatch string) error {
 	if s, err := o.Look(object); err == nil && s.Script == nil {
 		return o.deleteModule(ctx, placeOf(object, s.Path), ifMatch)
 	}
@@ -65,7 +65,7 @@ func otherVersion(object id.Object, info storage.ObjectInfo) error {
 }
 
 // deleteModule removes a module and its file. Its versions stay: objects run with them.
-func (o *Objects) deleteModule(ctx context.Context, at place, ifMatch string) error {
+func (o *Manager) deleteModule(ctx context.Context, at place, ifMatch string) error {
 	defer o.lock(at)()
 	defer o.Folder.Again(at.path, 0) // then objects hear of it
 	info, err := o.Dispatch.Info(ctx, at.object)
@@ -86,7 +86,7 @@ func (o *Objects) deleteModule(ctx context.Context, at place, ifMatch string) er
 }
 
 // withdraw has the other stations of a cluster take an object or module out of service. All that is stored of it stays.
-func (o *Objects) withdraw(ctx context.Context, at place, info storage.ObjectInfo) error {
+func (o *Manager) withdraw(ctx context.Context, at place, info storage.ObjectInfo) error {
 	if o.Registry == nil || info.Hash == "" {
 		return nil
 	}
@@ -99,7 +99,7 @@ func (o *Objects) withdraw(ctx context.Context, at place, info storage.ObjectInf
 
 // foretell makes a version of an object that its file does not hold. If the station is killed before the deletion is
 // stored, or storage refuses that, the file is behind and comes back. In a cluster all missing files do.
-func (o *Objects) foretell(ctx context.Context, at place, info storage.ObjectInfo) error {
+func (o *Manager) foretell(ctx context.Context, at place, info storage.ObjectInfo) error {
 	s, _ := o.Look(at.object) // storage may be down
 	if info.Hash == "" || info.Working != info.Head || s.Version != info.Head || s.Hash != info.Hash {
 		return nil // a version that does not serve brings no file back
@@ -110,7 +110,7 @@ func (o *Objects) foretell(ctx context.Context, at place, info storage.ObjectInf
 }
 
 // end ends the life of an object on this station, whose file is removed.
-func (o *Objects) end(ctx context.Context, at place) error {
+func (o *Manager) end(ctx context.Context, at place) error {
 	// The file comes back if the object stays, a text may have been saved meanwhile, or another script wait for the id.
 	defer o.Folder.Again(at.path, 0)
 	if err := o.Dispatch.Delete(ctx, at.object); err != nil {
@@ -125,7 +125,7 @@ func (o *Objects) end(ctx context.Context, at place) error {
 
 // removeSeen removes the file of an object that is deleted here. A text that this station has not looked at yet stays: it
 // was saved meanwhile. info is how the object was before the deletion.
-func (o *Objects) removeSeen(ctx context.Context, at place, info storage.ObjectInfo) error {
+func (o *Manager) removeSeen(ctx context.Context, at place, info storage.ObjectInfo) error {
 	held, err := o.held(ctx, info)
 	if err != nil {
 		return err
@@ -141,7 +141,7 @@ func (o *Objects) removeSeen(ctx context.Context, at place, info storage.ObjectI
 }
 
 // removeFile removes a file that holds what was read of it. err is why it could not be read.
-func (o *Objects) removeFile(path string, file scriptdir.Script, err error) error {
+func (o *Manager) removeFile(path string, file scriptdir.Script, err error) error {
 	if err == nil {
 		err = o.Folder.Remove(path, file.Text)
 	}

@@ -12,7 +12,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -109,7 +108,7 @@ func TestDelete(t *testing.T) {
 func TestDeleteWithTrouble(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"))
 	b.save("a.lua", broken)
-	b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == model.Refused })
+	b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == Refused })
 	b.must(b.kill("a"))
 	b.gone("a")
 	if got := b.troubleOf("a"); got.Kind != "" {
@@ -304,7 +303,7 @@ func TestRacingDeletions(t *testing.T) {
 	const rounds = 40
 	all.Go(func() {
 		for i := range rounds {
-			done, err := b.Publish(t.Context(), model.Publication{Object: "a", Text: []byte(returns(fmt.Sprint("put ", i)))})
+			done, err := b.Publish(t.Context(), Publication{Object: "a", Text: []byte(returns(fmt.Sprint("put ", i)))})
 			if err != nil {
 				t.Errorf("put %d: %v", i, err)
 			}
@@ -349,7 +348,7 @@ func TestRacingDeletions(t *testing.T) {
 			}
 			trouble := b.troubleOf("a")
 			return string(text) == string(s.Text) ||
-				trouble.Kind == model.Conflict && trouble.Hash == storage.Hash(text) && strings.Contains(string(text), "save ")
+				trouble.Kind == Conflict && trouble.Hash == storage.Hash(text) && strings.Contains(string(text), "save ")
 		})
 	}
 	check()

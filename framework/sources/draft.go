@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -14,7 +13,7 @@ import (
 // Draft gives what an object would run if a publication were saved now: with the modules in service, and with the texts that
 // the newest version has unless others are sent. The version is the next one. Nothing is saved, served or watched. Errors are
 // those of Publish, errs.Source if the text would not be saved.
-func (o *Objects) Draft(ctx context.Context, p model.Publication) (Served, error) {
+func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 	at, err := o.placeOf(ctx, p)
 	if err != nil {
 		return Served{}, err
@@ -43,7 +42,7 @@ func (o *Objects) Draft(ctx context.Context, p model.Publication) (Served, error
 
 // drafted is script for a text that may embed texts from lib/ that no object has embedded so far: a save would put them into
 // service.
-func (o *Objects) drafted(path string, source []byte) *Script {
+func (o *Manager) drafted(path string, source []byte) *Script {
 	o.linking.RLock()
 	s := o.script(path, source)
 	o.linking.RUnlock()

@@ -17,7 +17,7 @@ import (
 // draft gives what GET of a draft answers, or why it would not be saved.
 func (b *bench) draft(object id.Object, text string, files map[string]string) string {
 	b.t.Helper()
-	s, err := b.Draft(b.t.Context(), model.Publication{Object: object, Text: []byte(text), Files: files})
+	s, err := b.Draft(b.t.Context(), Publication{Object: object, Text: []byte(text), Files: files})
 	if err != nil {
 		return errs.From(err).Text()
 	}
@@ -85,7 +85,7 @@ func TestPathOfNewScript(t *testing.T) {
 	outside := t.TempDir()
 	b.must(os.Symlink(outside, b.path("away")))
 	put := func(object id.Object, path string) error {
-		p := model.Publication{Object: object, Path: path, Text: []byte(returns("new"))}
+		p := Publication{Object: object, Path: path, Text: []byte(returns("new"))}
 		_, drafted := b.Draft(t.Context(), p)
 		_, err := b.Publish(t.Context(), p)
 		if fmt.Sprint(drafted) != fmt.Sprint(err) {

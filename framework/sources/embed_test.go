@@ -11,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -138,7 +137,7 @@ func TestNoMixture(t *testing.T) {
 	b.expect("shop", "two two")
 
 	b.together(func() { b.write("shop.lua", broken); b.write("shop/page.html", "three") })
-	b.until("the script is refused", func() bool { return b.troubleOf("shop").Kind == model.Refused })
+	b.until("the script is refused", func() bool { return b.troubleOf("shop").Kind == Refused })
 	b.save("shop/page.html", "four")
 	b.rest()
 	b.save("shop.lua", shows("four", "page.html"))
@@ -221,7 +220,7 @@ func TestRollbackOfTexts(t *testing.T) {
 	b.must(err)
 	b.expect("shop", "two new")
 	trouble := b.troubleOf("shop")
-	if b.file("shop/page.html") != "a draft" || trouble.Kind != model.Behind || !strings.Contains(trouble.Message, "shop/page.html holds a text of which there is no version: move it to another name") {
+	if b.file("shop/page.html") != "a draft" || trouble.Kind != Behind || !strings.Contains(trouble.Message, "shop/page.html holds a text of which there is no version: move it to another name") {
 		t.Errorf("the page holds %q, and the trouble is %+v", b.file("shop/page.html"), trouble)
 	}
 	b.must(os.Rename(b.path("shop/page.html"), b.path("shop/draft.html")))
@@ -326,7 +325,7 @@ func TestSentTexts(t *testing.T) {
 	b := newBench(t, "shop.lua", two, "shop/a.html", "a", "shop/b.html", "b")
 	b.expect("shop", "a b")
 	send := func(text string, files map[string]string) error {
-		_, err := b.Publish(t.Context(), model.Publication{Object: "shop", Text: []byte(text), Files: files})
+		_, err := b.Publish(t.Context(), Publication{Object: "shop", Text: []byte(text), Files: files})
 		return err
 	}
 	b.must(send(two, map[string]string{"b.html": "new"}))
@@ -368,7 +367,7 @@ func TestSavedWithItsPage(t *testing.T) {
 		b.write("shop/page.html", "mine")
 		b.must(b.put("shop", shows("other", "page.html")))
 	})
-	b.until("the page is in conflict", func() bool { return b.troubleOf("shop").Kind == model.Conflict })
+	b.until("the page is in conflict", func() bool { return b.troubleOf("shop").Kind == Conflict })
 	b.expect("shop", "other two")
 	b.write("shop.lua", shows("merged", "page.html"))
 	b.must(b.put("shop", shows("merged", "page.html")))
@@ -384,7 +383,7 @@ func TestConflictIsDropped(t *testing.T) {
 		b.write("shop/page.html", "mine")
 		b.must(b.put("shop", shows("two", "page.html")))
 	})
-	b.until("the page is in conflict", func() bool { return b.troubleOf("shop").Kind == model.Conflict })
+	b.until("the page is in conflict", func() bool { return b.troubleOf("shop").Kind == Conflict })
 	b.must(os.Remove(b.path("shop.lua")))
 	b.until("the station asks for the page", func() bool { return strings.Contains(b.troubleOf("shop").Message, "shop/page.html holds a text") })
 	b.must(os.Remove(b.path("shop/page.html")))

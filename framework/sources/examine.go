@@ -29,7 +29,7 @@ const maxYear = 9999
 // examiner is the archive.Sink that finds out whether a station can have the object
 // of an archive. It keeps nothing of it.
 type examiner struct {
-	o      *Objects
+	o      *Manager
 	object id.Object
 	boot   uint64        // the present one of this station
 	after  archive.After // from where the object goes on; the zero value if there was none of its id

@@ -8,7 +8,6 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -24,14 +23,14 @@ type Importer interface {
 // Import makes an object of an archive and puts it into service. The object is reserved meanwhile rather
 // than locked: a client may take its time, and other objects, and modules, must not wait for it. Errors
 // are those of kernel.Host's Import.
-func (o *Objects) Import(ctx context.Context, to Importer, object id.Object, r io.Reader) (model.Imported, error) {
+func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r io.Reader) (Imported, error) {
 	boot, err := to.Boot(ctx)
 	if err != nil {
-		return model.Imported{}, err
+		return Imported{}, err
 	}
 	after, err := o.reserve(ctx, object)
 	if err != nil {
-		return model.Imported{}, err
+		return Imported{}, err
 	}
 	e := &examiner{o: o, object: object, boot: boot.Number, after: after}
 	done, err := o.importReserved(ctx, to, object, r, e)
@@ -41,14 +40,14 @@ func (o *Objects) Import(ctx context.Context, to Importer, object id.Object, r i
 			defer cancel()
 			o.removeModules(ctx, e.added)
 		}
-		return model.Imported{}, err
+		return Imported{}, err
 	}
 	done.Added, done.Different = pathsOf(e.added), e.different
 	return done, nil
 }
 
 // importReserved is Import for an object that is reserved, and ends that.
-func (o *Objects) importReserved(ctx context.Context, to Importer, object id.Object, r io.Reader, e *examiner) (model.Imported, error) {
+func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Object, r io.Reader, e *examiner) (Imported, error) {
 	sent, err := pass(ctx, to, object, r, e)
 	// What was sent whole may be stored, and is then in service, whether or not the client is still there.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
@@ -61,13 +60,13 @@ func (o *Objects) importReserved(ctx context.Context, to Importer, object id.Obj
 		if e := errs.From(err); e.Kind == errs.Corrupt || e.Kind == errs.Invalid { // the client's to mend, and no damage here
 			err = &errs.Error{Kind: errs.Invalid, Code: "bad_archive", Message: e.Text(), Op: "publish.Import", Err: errors.Unwrap(e)}
 		}
-		return model.Imported{}, err
+		return Imported{}, err
 	}
 	return o.adopt(ctx, object, e, err)
 }
 
 // free says that an object is being imported, so that nobody else may make it.
-func (o *Objects) free(object id.Object) error {
+func (o *Manager) free(object id.Object) error {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	if o.importing[object] {
@@ -78,7 +77,7 @@ func (o *Objects) free(object id.Object) error {
 
 // reserve keeps everybody else from making an object that does not exist. It says from where the import goes on if there was one of
 // that id.
-func (o *Objects) reserve(ctx context.Context, object id.Object) (after archive.After, err error) {
+func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.After, err error) {
 	var known registry.Source
 	if o.Registry != nil {
 		if known, _ = o.Registry.Source(object); known.Deleted { // this station may not have done that yet
@@ -188,7 +187,7 @@ func (s *source) Read(b []byte) (int, error) {
 
 // adopt puts an object that was imported into service, and writes its file. open is why it is not known
 // whether storage has it, and nil if it has. The caller has the lock.
-func (o *Objects) adopt(ctx context.Context, object id.Object, e *examiner, open error) (done model.Imported, err error) {
+func (o *Manager) adopt(ctx context.Context, object id.Object, e *examiner, open error) (done Imported, err error) {
 	at := place{object: object, path: string(object) + ".lua"}
 	var info storage.ObjectInfo
 	err = Persist(ctx, func() (err error) { info, err = o.Dispatch.Imported(ctx, object); return err })
@@ -224,6 +223,6 @@ func (o *Objects) adopt(ctx context.Context, object id.Object, e *examiner, open
 		return done, errs.Wrap(errs.Unknown, "publish.Import", err, "The object %q was imported, but a module that it needs has changed meanwhile, so it is out of service: put a source.", object)
 	}
 	o.Log.Info("object was imported", "object", object, "from", e.header.Object, "path", at.path, "version", s.Version)
-	done.Published = model.Published{Version: s.Version, Hash: s.Hash, Minted: s.Version != info.Head}
+	done.Published = Published{Version: s.Version, Hash: s.Hash, Minted: s.Version != info.Head}
 	return done, nil
 }

@@ -34,11 +34,11 @@ func (b *bench) export(object id.Object) []byte {
 	return archive
 }
 
-func (b *bench) importAs(object id.Object, archive []byte) (model.Published, error) {
+func (b *bench) importAs(object id.Object, archive []byte) (Published, error) {
 	return b.importFrom(b.t.Context(), object, bytes.NewReader(archive))
 }
 
-func (b *bench) importFrom(ctx context.Context, object id.Object, r io.Reader) (model.Published, error) {
+func (b *bench) importFrom(ctx context.Context, object id.Object, r io.Reader) (Published, error) {
 	done, err := b.Import(ctx, b.Store.(frail), object, r)
 	return done.Published, err
 }
@@ -88,7 +88,7 @@ func TestExportImport(t *testing.T) {
 	}
 	whole := b.export("a")
 	done, err := b.importAs("b", whole)
-	if want := (model.Published{Version: 2, Hash: storage.Hash([]byte(counting + "\n-- two"))}); err != nil || done != want {
+	if want := (Published{Version: 2, Hash: storage.Hash([]byte(counting + "\n-- two"))}); err != nil || done != want {
 		t.Fatalf("%+v, %v, want %+v", done, err, want)
 	}
 	if got := b.answer("b"); got != "3" {

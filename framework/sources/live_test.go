@@ -82,7 +82,7 @@ func TestQuickSaves(t *testing.T) {
 func TestBrokenSave(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"))
 	b.save("a.lua", broken)
-	b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == model.Refused })
+	b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == Refused })
 	got := b.troubleOf("a")
 	if got.Line != 2 || got.File != "a.lua" || got.Message == "" || got.Serving != 1 || got.Hash != storage.Hash([]byte(broken)) {
 		t.Errorf("the trouble is %+v", got)
@@ -96,7 +96,7 @@ func TestBrokenSave(t *testing.T) {
 	b.expect("a", "one")
 	b.restart()
 	b.expect("a", "one")
-	if got := b.troubleOf("a"); got.Kind != model.Refused {
+	if got := b.troubleOf("a"); got.Kind != Refused {
 		t.Errorf("after a restart the trouble is %+v", got)
 	}
 	b.save("a.lua", "error('top')")
@@ -198,7 +198,7 @@ func TestConflict(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"))
 	inConflict := func() {
 		t.Helper()
-		b.until("the conflict shows", func() bool { return b.troubleOf("a").Kind == model.Conflict })
+		b.until("the conflict shows", func() bool { return b.troubleOf("a").Kind == Conflict })
 	}
 	b.write("a.lua", returns("edit")) // not told yet
 	b.must(b.put("a", returns("two")))
@@ -255,7 +255,7 @@ func TestBrokenTextGivesWay(t *testing.T) {
 	for i, version := range []uint64{1, 3, 2} { // an older version, the newest, and one that is saved before the file was looked at
 		b.save("a.lua", broken)
 		if i < 2 {
-			b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == model.Refused })
+			b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == Refused })
 		}
 		_, err := b.rollback("a", version)
 		b.must(err)
@@ -312,7 +312,7 @@ func TestRacingSaves(t *testing.T) {
 	}
 	newest := all[len(all)-1]
 	b.until("file and newest version are the same, or in conflict", func() bool {
-		return b.file("a.lua") == newest && b.troubleOf("a").Kind == "" || b.file("a.lua") != newest && b.troubleOf("a").Kind == model.Conflict
+		return b.file("a.lua") == newest && b.troubleOf("a").Kind == "" || b.file("a.lua") != newest && b.troubleOf("a").Kind == Conflict
 	})
 	t.Logf("%d versions; %v", len(all), b.troubleOf("a"))
 }
@@ -353,7 +353,7 @@ func TestPending(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"))
 	b.down.Store(true)
 	b.save("a.lua", returns("two"))
-	b.until("the edit is pending", func() bool { return b.troubleOf("a").Kind == model.Pending })
+	b.until("the edit is pending", func() bool { return b.troubleOf("a").Kind == Pending })
 	b.expect("a", "one")
 	b.down.Store(false)
 	b.expect("a", "two")
@@ -408,7 +408,7 @@ func TestModulesAreLive(t *testing.T) {
 	b.expect("choosy", "two")
 
 	b.save("lib/m.lua", "return {")
-	b.until("a broken module is refused", func() bool { return b.troubleOf("lib_m").Kind == model.Refused })
+	b.until("a broken module is refused", func() bool { return b.troubleOf("lib_m").Kind == Refused })
 	b.expect("a", "three")
 
 	b.save("lib/m.lua", module("four"))
@@ -458,7 +458,7 @@ func TestFileInTheWay(t *testing.T) {
 	b.expect("link", "one")
 	b.must(b.put("link", returns("two")))
 	b.expect("link", "two")
-	if got := b.troubleOf("link"); got.Kind != model.Behind || !strings.Contains(got.Message, "link") {
+	if got := b.troubleOf("link"); got.Kind != Behind || !strings.Contains(got.Message, "link") {
 		t.Errorf("the trouble is %+v", got)
 	}
 	if got := b.file("real/a.lua"); got != returns("one") {

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -33,7 +32,7 @@ func mentionsRequire(text []byte) bool {
 }
 
 // requiring is a script that loads if a text may be a module.
-func (o *Objects) requiring(at place, text []byte) *Script {
+func (o *Manager) requiring(at place, text []byte) *Script {
 	p := o.script(at.path, luahost.Naming(at.module))
 	p.modules = maps.Clone(p.modules)
 	p.modules[at.module] = luahost.CompileModule(at.module, text)
@@ -41,7 +40,7 @@ func (o *Objects) requiring(at place, text []byte) *Script {
 }
 
 // takeTexts puts texts into service that scripts embed from lib/ and that nobody has embedded so far.
-func (o *Objects) takeTexts(ctx context.Context, paths []string) {
+func (o *Manager) takeTexts(ctx context.Context, paths []string) {
 	for _, path := range o.lacking(paths) {
 		o.changed(ctx, path)
 		o.Folder.Again(path, 0) // after which comes relink
@@ -49,7 +48,7 @@ func (o *Objects) takeTexts(ctx context.Context, paths []string) {
 }
 
 // lacking gives those of some modules that are not in service, though they have a file.
-func (o *Objects) lacking(paths []string) []string {
+func (o *Manager) lacking(paths []string) []string {
 	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
 		object, _, _ := scriptdir.Name(path)
 		s, err := o.Look(object)
@@ -58,7 +57,7 @@ func (o *Objects) lacking(paths []string) []string {
 }
 
 // setModule puts a module into the place of what has its name.
-func (o *Objects) setModule(at place, module luahost.Module, text []byte, version uint64) {
+func (o *Manager) setModule(at place, module luahost.Module, text []byte, version uint64) {
 	now := at.served(version, storage.Hash(text), text)
 	if was, err := o.Look(at.object); err == nil && was.Version == version && was.Hash == now.Hash {
 		return
@@ -75,7 +74,7 @@ func (o *Objects) setModule(at place, module luahost.Module, text []byte, versio
 }
 
 // dropModule takes a module away. Objects that use it keep the version that they have.
-func (o *Objects) dropModule(at place) {
+func (o *Manager) dropModule(at place) {
 	m := &o.modules
 	m.newest, m.versions = maps.Clone(m.newest), maps.Clone(m.versions)
 	delete(m.newest, at.module)
@@ -88,7 +87,7 @@ func (o *Objects) dropModule(at place) {
 // relink gives objects the modules as they are after changes of some: each that uses one gets a new
 // version, or keeps the one it has if it does not load so. In a cluster only the station does so on which
 // a module was edited. Scripts that were refused may load now, and are looked at again.
-func (o *Objects) relink(ctx context.Context) {
+func (o *Manager) relink(ctx context.Context) {
 	m := &o.modules
 	o.linking.RLock() // whoever writes waits for all changes of sources, and they for him
 	changed := m.changed
@@ -108,10 +107,10 @@ func (o *Objects) relink(ctx context.Context) {
 	o.all.Scan(func(object id.Object, s Served) bool {
 		t := o.troubles[object]
 		ofFile := t.Hash != s.Hash // else the text that is in service does not load with the newest modules
-		if m.edited && !m.have(s.uses) || t.Kind == model.Refused && !ofFile && len(s.uses) > 0 {
+		if m.edited && !m.have(s.uses) || t.Kind == Refused && !ofFile && len(s.uses) > 0 {
 			all = append(all, s)
 		}
-		if t.Kind == model.Refused && ofFile || s.Version == 0 {
+		if t.Kind == Refused && ofFile || s.Version == 0 {
 			refused = append(refused, s.Path)
 		}
 		return true
@@ -130,7 +129,7 @@ func (o *Objects) relink(ctx context.Context) {
 }
 
 // relinkLater has the file of a module looked at again, after which comes relink.
-func (o *Objects) relinkLater() {
+func (o *Manager) relinkLater() {
 	for module := range o.modules.versions {
 		o.Folder.Again(o.PathOf(module), retryPause)
 		return
@@ -138,7 +137,7 @@ func (o *Objects) relinkLater() {
 }
 
 // relinkOne gives an object the modules as they are. Trouble that its file has on its own stays.
-func (o *Objects) relinkOne(ctx context.Context, s Served) error {
+func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	at := place{object: s.Object, path: s.Path}
 	info, err := o.Dispatch.Info(ctx, at.object)
 	if err != nil {
@@ -181,7 +180,7 @@ func (m *modules) uses(s *Script) (uses []storage.Use) {
 // modulesOf gives the modules that a text ran with when it was a version's, as far as they are here: an
 // object that was imported may have run with others. Whoever loads the script learns what is missing.
 // texts has their texts by the same names.
-func (o *Objects) modulesOf(ctx context.Context, text []byte, uses []storage.Use) (all luahost.Modules, texts map[string][]byte, err error) {
+func (o *Manager) modulesOf(ctx context.Context, text []byte, uses []storage.Use) (all luahost.Modules, texts map[string][]byte, err error) {
 	all, texts = luahost.Modules{}, map[string][]byte{}
 	p, err := luahost.Compile(text)
 	if err != nil {
@@ -210,7 +209,7 @@ func (o *Objects) modulesOf(ctx context.Context, text []byte, uses []storage.Use
 }
 
 // headUses gives the modules that the newest version of an object runs with.
-func (o *Objects) headUses(ctx context.Context, object id.Object) ([]storage.Use, error) {
+func (o *Manager) headUses(ctx context.Context, object id.Object) ([]storage.Use, error) {
 	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
 	if err != nil || len(list) == 0 {
 		return nil, err

@@ -53,8 +53,8 @@ type Store interface {
 	Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error)
 }
 
-// Objects are the objects in service, and the modules. Their methods may run at the same time.
-type Objects struct {
+// Manager tracks the objects in service and the modules. It is safe for concurrent use.
+type Manager struct {
 	Options
 	heads    map[id.Object]storage.ObjectInfo // of all objects, while the station starts
 	patient  time.Time                        // until then the start tries again at once what storage fails for
@@ -69,15 +69,15 @@ type Objects struct {
 
 	mu        sync.RWMutex
 	all       btree.Map[id.Object, Served] // modules too
-	troubles  map[id.Object]model.Trouble
+	troubles  map[id.Object]Trouble
 	unsure    map[id.Object]string // hashes of texts that the station has written into files, and that may not be stored
 	importing map[id.Object]bool   // objects that are being made of archives
 }
 
 // New gives a station without objects.
-func New(o Options) *Objects {
-	return &Objects{
-		Options: o, troubles: map[id.Object]model.Trouble{}, unsure: map[id.Object]string{}, importing: map[id.Object]bool{},
+func New(o Options) *Manager {
+	return &Manager{
+		Options: o, troubles: map[id.Object]Trouble{}, unsure: map[id.Object]string{}, importing: map[id.Object]bool{},
 		modules: modules{newest: luahost.Modules{}, versions: map[id.Object]uint64{}}, sites: newSites(),
 	}
 }
@@ -109,13 +109,13 @@ func (at place) served(version uint64, hash string, text []byte) Served {
 }
 
 // serve puts a version into service.
-func (o *Objects) serve(at place, version uint64, hash string, uses []storage.Use, p *Script) {
+func (o *Manager) serve(at place, version uint64, hash string, uses []storage.Use, p *Script) {
 	o.Dispatch.Serve(at.object, kernel.Source{Version: version, Program: p})
 	o.list(at, version, hash, uses, p)
 }
 
 // list lists what was put into service.
-func (o *Objects) list(at place, version uint64, hash string, uses []storage.Use, p *Script) {
+func (o *Manager) list(at place, version uint64, hash string, uses []storage.Use, p *Script) {
 	s := at.served(version, hash, p.text)
 	s.uses, s.Script = uses, p
 	s.Shares = o.mentions(s, "cors")
@@ -131,7 +131,7 @@ func (o *Objects) list(at place, version uint64, hash string, uses []storage.Use
 }
 
 // mentions reports whether a script has a word, itself or in a module. If not, it need not be loaded to know what it says of that.
-func (o *Objects) mentions(s Served, word string) bool {
+func (o *Manager) mentions(s Served, word string) bool {
 	return bytes.Contains(s.Text, []byte(word)) || slices.ContainsFunc(s.uses, func(u storage.Use) bool {
 		module, err := o.Look(u.Module)
 		return err == nil && bytes.Contains(module.Text, []byte(word))
@@ -139,7 +139,7 @@ func (o *Objects) mentions(s Served, word string) bool {
 }
 
 // sawFile notes that the file of an object or module is there: only then can somebody remove it.
-func (o *Objects) sawFile(object id.Object) {
+func (o *Manager) sawFile(object id.Object) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if s, ok := o.all.Get(object); ok && !s.hasFile {
@@ -149,7 +149,7 @@ func (o *Objects) sawFile(object id.Object) {
 }
 
 // drop takes an object or module out of the list, and tells those who follow changes.
-func (o *Objects) drop(object id.Object) {
+func (o *Manager) drop(object id.Object) {
 	o.mu.Lock()
 	o.all.Delete(object)
 	o.mu.Unlock()
@@ -158,7 +158,7 @@ func (o *Objects) drop(object id.Object) {
 }
 
 // Look gives an object in service, or a module. Errors: errs.NotFound, and errs.Invalid for what is no id.
-func (o *Objects) Look(object id.Object) (Served, error) {
+func (o *Manager) Look(object id.Object) (Served, error) {
 	o.mu.RLock()
 	s, ok := o.all.Get(object)
 	o.mu.RUnlock()
@@ -172,7 +172,7 @@ func (o *Objects) Look(object id.Object) (Served, error) {
 }
 
 // Find gives an object in service. Errors: those of Look.
-func (o *Objects) Find(object id.Object) (Served, error) {
+func (o *Manager) Find(object id.Object) (Served, error) {
 	s, err := o.Look(object)
 	if err == nil && s.Script == nil {
 		return Served{}, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
@@ -181,20 +181,20 @@ func (o *Objects) Find(object id.Object) (Served, error) {
 }
 
 // HasLog implements logs.Catalogue.
-func (o *Objects) HasLog(object id.Object) error {
+func (o *Manager) HasLog(object id.Object) error {
 	_, err := o.Look(object)
 	return err
 }
 
 // Logged implements logs.Catalogue.
-func (o *Objects) Logged() []id.Object {
+func (o *Manager) Logged() []id.Object {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	return o.all.Keys()
 }
 
 // Count is how many objects are in service.
-func (o *Objects) Count() (n int) {
+func (o *Manager) Count() (n int) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	o.all.Scan(func(_ id.Object, s Served) bool {
@@ -207,7 +207,7 @@ func (o *Objects) Count() (n int) {
 }
 
 // PathOf gives the path of an object's script, empty if none is in service.
-func (o *Objects) PathOf(object id.Object) string {
+func (o *Manager) PathOf(object id.Object) string {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	s, _ := o.all.Get(object)
@@ -215,7 +215,7 @@ func (o *Objects) PathOf(object id.Object) string {
 }
 
 // Page gives a part of the list of objects, in the order of ids, and says whether others follow. A limit of 0 means all.
-func (o *Objects) Page(q storage.ObjectsQuery) (page []model.Source, more bool) {
+func (o *Manager) Page(q storage.ObjectsQuery) (page []model.Source, more bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	o.all.Ascend(max(id.Object(q.Prefix), q.After), func(object id.Object, s Served) bool {
@@ -236,7 +236,7 @@ func (o *Objects) Page(q storage.ObjectsQuery) (page []model.Source, more bool) 
 
 // lock keeps everybody else from changing the source of an object, until the function that it gives is called. Whoever
 // changes a module keeps everybody from changing any source, since it may make versions of all objects.
-func (o *Objects) lock(at place) (unlock func()) {
+func (o *Manager) lock(at place) (unlock func()) {
 	if at.module != "" {
 		o.linking.Lock()
 		return o.linking.Unlock

@@ -13,7 +13,6 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -22,25 +21,25 @@ import (
 
 // Publish makes a script that did not come from its file the newest version, with the texts that it embeds, serves it, and
 // brings the file up to it. Errors are those of kernel.Host's Publish.
-func (o *Objects) Publish(ctx context.Context, p model.Publication) (model.Published, error) {
+func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error) {
 	return o.save(ctx, p, o.withTexts)
 }
 
 // Rollback is Publish for the source of an older version, which has its texts.
-func (o *Objects) Rollback(ctx context.Context, p model.Publication) (model.Published, error) {
-	return o.save(ctx, p, func(_ place, p model.Publication, _ storage.ObjectInfo) ([]byte, error) { return p.Text, nil })
+func (o *Manager) Rollback(ctx context.Context, p Publication) (Published, error) {
+	return o.save(ctx, p, func(_ place, p Publication, _ storage.ObjectInfo) ([]byte, error) { return p.Text, nil })
 }
 
 // completing gives the source that a publication becomes whose object is in the caller's hands.
-type completing func(at place, p model.Publication, newest storage.ObjectInfo) ([]byte, error)
+type completing func(at place, p Publication, newest storage.ObjectInfo) ([]byte, error)
 
-func (o *Objects) save(ctx context.Context, p model.Publication, complete completing) (model.Published, error) {
+func (o *Manager) save(ctx context.Context, p Publication, complete completing) (Published, error) {
 	for _, f := range []struct {
 		name, text string
 		limit      int
-	}{{"author", p.Author, model.MaxAuthor}, {"message", p.Message, model.MaxMessage}} {
+	}{{"author", p.Author, MaxAuthor}, {"message", p.Message, MaxMessage}} {
 		if len(f.text) > f.limit || !utf8.ValidString(f.text) {
-			return model.Published{}, errs.New(errs.Invalid, "bad_version_text", "The %s of a version is up to %d bytes of UTF-8.", f.name, f.limit)
+			return Published{}, errs.New(errs.Invalid, "bad_version_text", "The %s of a version is up to %d bytes of UTF-8.", f.name, f.limit)
 		}
 	}
 	_, shared := luahost.Embeds(p.Text)
@@ -62,7 +61,7 @@ var errBehind = errs.New(errs.Unavailable, "", "This station is about to get a n
 
 // withTexts gives a script with the texts that were sent, else with those of the newest version, and with those from the
 // folder that this one lacks.
-func (o *Objects) withTexts(at place, p model.Publication, newest storage.ObjectInfo) ([]byte, error) {
+func (o *Manager) withTexts(at place, p Publication, newest storage.ObjectInfo) ([]byte, error) {
 	s, err := o.Look(at.object)
 	own, _ := luahost.Embeds(p.Text)
 	if len(own) > 0 && err == nil && s.Version > 0 && s.Version < newest.Head {
@@ -81,37 +80,37 @@ func (o *Objects) withTexts(at place, p model.Publication, newest storage.Object
 	return source, nil
 }
 
-func (o *Objects) publish(ctx context.Context, p model.Publication, complete completing) (model.Published, error) {
+func (o *Manager) publish(ctx context.Context, p Publication, complete completing) (Published, error) {
 	defer o.lock(place{object: p.Object})()
 	if err := o.free(p.Object); err != nil {
-		return model.Published{}, err
+		return Published{}, err
 	}
 	at, err := o.placeOf(ctx, p)
 	if err != nil {
-		return model.Published{}, err
+		return Published{}, err
 	}
 	info, err := o.newest(ctx, p.Object)
 	if err != nil {
-		return model.Published{}, err
+		return Published{}, err
 	}
 	if p.IfMatch != "" && p.IfMatch != info.Hash {
-		return model.Published{}, errs.New(errs.Precondition, "",
+		return Published{}, errs.New(errs.Precondition, "",
 			"The change is of another version of %q than %d, the newest: read that one and apply the change to it.", p.Object, info.Head)
 	}
 	source, err := complete(at, p, info)
 	if err != nil {
-		return model.Published{}, err
+		return Published{}, err
 	}
 	e := at.edit(info.Head, storage.Version{Author: p.Author, Message: p.Message, Hash: storage.Hash(source), Text: source})
 	done, err := o.install(ctx, at, e, o.script(at.path, source), false)
 	if err != nil {
-		return model.Published{}, err
+		return Published{}, err
 	}
-	return model.Published{Version: done.Version.Number, Hash: done.Version.Hash, Minted: done.Created}, nil
+	return Published{Version: done.Version.Number, Hash: done.Version.Hash, Minted: done.Created}, nil
 }
 
 // newest gives what is known of an object's newest version, which another station may have saved a moment ago.
-func (o *Objects) newest(ctx context.Context, object id.Object) (storage.ObjectInfo, error) {
+func (o *Manager) newest(ctx context.Context, object id.Object) (storage.ObjectInfo, error) {
 	info, err := o.Dispatch.Info(ctx, object)
 	if err == nil && o.Registry != nil {
 		if s, known := o.Registry.Source(object); known && s.Version.Number > info.Head {
@@ -122,7 +121,7 @@ func (o *Objects) newest(ctx context.Context, object id.Object) (storage.ObjectI
 }
 
 // placeOfObject gives where the script of an object lies, or will. Errors: errs.Conflict for a module.
-func (o *Objects) placeOfObject(ctx context.Context, object id.Object) (place, error) {
+func (o *Manager) placeOfObject(ctx context.Context, object id.Object) (place, error) {
 	s, err := o.Look(object)
 	switch {
 	case err == nil && s.Script == nil:
@@ -138,7 +137,7 @@ func (o *Objects) placeOfObject(ctx context.Context, object id.Object) (place, e
 
 // placeOf gives where the script of a publication lies, or will. Errors: errs.Invalid for a path that is none of the object;
 // errs.Conflict for another one than the script has, and for a module.
-func (o *Objects) placeOf(ctx context.Context, p model.Publication) (place, error) {
+func (o *Manager) placeOf(ctx context.Context, p Publication) (place, error) {
 	at, err := o.placeOfObject(ctx, p.Object)
 	if err != nil || p.Path == "" || p.Path == at.path {
 		return at, err
@@ -169,7 +168,7 @@ func (at place) edit(base uint64, v storage.Version) registry.Edit {
 // install makes a text that loads the newest version, and serves it with the modules as they are now. p is the text, or
 // what requires it if it is a module.
 // Errors: errs.Source; errs.Conflict if the base is not the newest version; those of storage and the registry.
-func (o *Objects) install(ctx context.Context, at place, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
+func (o *Manager) install(ctx context.Context, at place, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
 	names, err := p.check()
 	if err != nil { // what does not load is no version
 		return registry.Published{}, err
@@ -198,7 +197,7 @@ func (o *Objects) install(ctx context.Context, at place, e registry.Edit, p *Scr
 }
 
 // mint says which version an edit is: in a cluster the registry does.
-func (o *Objects) mint(ctx context.Context, e registry.Edit) (registry.Published, error) {
+func (o *Manager) mint(ctx context.Context, e registry.Edit) (registry.Published, error) {
 	if o.Registry != nil {
 		return o.Registry.Publish(ctx, e)
 	}
@@ -217,7 +216,7 @@ func (o *Objects) mint(ctx context.Context, e registry.Edit) (registry.Published
 
 // enact stores the newest source of an object or module, puts it into service, and brings the file up to it, unless the
 // text came from there. p is nil if it is to run with the modules that it names.
-func (o *Objects) enact(ctx context.Context, at place, s registry.Source, p *Script, fromFile bool) (err error) {
+func (o *Manager) enact(ctx context.Context, at place, s registry.Source, p *Script, fromFile bool) (err error) {
 	if err := o.catchUp(ctx, s); err != nil {
 		return err
 	}
@@ -254,7 +253,7 @@ func (o *Objects) enact(ctx context.Context, at place, s registry.Source, p *Scr
 }
 
 // live lists a version that was put into service.
-func (o *Objects) live(ctx context.Context, at place, v storage.Version, p *Script) {
+func (o *Manager) live(ctx context.Context, at place, v storage.Version, p *Script) {
 	if at.module != "" {
 		o.setModule(at, p.modules[at.module], v.Text, v.Number)
 		o.say(ctx, v.Time, "module is live", "module", at.module, "path", at.path, "version", v.Number)
@@ -269,7 +268,7 @@ func (o *Objects) live(ctx context.Context, at place, v storage.Version, p *Scri
 
 // store writes a version into its file, then stores it together with the note that the file holds it. If the station is
 // killed in between, it finds an edited file when it starts, and takes that in. inFile is false if the file was left alone.
-func (o *Objects) store(ctx context.Context, at place, p kernel.Publication) (inFile bool, err error) {
+func (o *Manager) store(ctx context.Context, at place, p kernel.Publication) (inFile bool, err error) {
 	if p.FromFile {
 		return true, o.Dispatch.Publish(ctx, p)
 	}
@@ -301,7 +300,7 @@ func (o *Objects) store(ctx context.Context, at place, p kernel.Publication) (in
 
 // writeFile writes a version into its file before it is stored. A file is left alone if it may hold a change that is no
 // version yet, or if nobody would know after a crash that it was in line with the newest version: see bring.
-func (o *Objects) writeFile(ctx context.Context, at place, v storage.Version) (c *scriptdir.Change, inFile bool, err error) {
+func (o *Manager) writeFile(ctx context.Context, at place, v storage.Version) (c *scriptdir.Change, inFile bool, err error) {
 	info, err := o.Dispatch.Info(ctx, at.object)
 	if err != nil {
 		return nil, false, err
@@ -329,7 +328,7 @@ func (o *Objects) writeFile(ctx context.Context, at place, v storage.Version) (c
 }
 
 // bringFile brings an object in line with its file.
-func (o *Objects) bringFile(ctx context.Context, at place) error {
+func (o *Manager) bringFile(ctx context.Context, at place) error {
 	file, unread := o.Folder.Read(at.path)
 	info, err := o.info(ctx, at.object)
 	if err != nil {
@@ -340,7 +339,7 @@ func (o *Objects) bringFile(ctx context.Context, at place) error {
 
 // say logs what became of a version that somebody saved while this station ran. Of all others, as a start finds them and a
 // station that joins a cluster gets them, that would be a line for each.
-func (o *Objects) say(ctx context.Context, saved time.Time, message string, args ...any) {
+func (o *Manager) say(ctx context.Context, saved time.Time, message string, args ...any) {
 	if !o.watching || saved.Before(o.began) {
 		o.Log.DebugContext(ctx, message, args...)
 		return

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -15,24 +14,24 @@ import (
 func TestPublish(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
 	b.rest()
-	publish := func(p model.Publication) (model.Published, error) { return b.Publish(t.Context(), p) }
-	long := strings.Repeat("x", model.MaxMessage+1)
+	publish := func(p Publication) (Published, error) { return b.Publish(t.Context(), p) }
+	long := strings.Repeat("x", MaxMessage+1)
 	for name, c := range map[string]struct {
-		p    model.Publication
+		p    Publication
 		kind errs.Kind
 		line int
 	}{
-		"does not compile":     {model.Publication{Object: "a", Text: []byte(broken)}, errs.Source, 2},
-		"does not load":        {model.Publication{Object: "a", Text: []byte("\n\nerror('no')")}, errs.Source, 3},
-		"does not exist yet":   {model.Publication{Object: "new", Text: []byte(broken)}, errs.Source, 2},
-		"an unknown module":    {model.Publication{Object: "a", Text: []byte("require 'none'")}, errs.Source, 1},
-		"another version":      {model.Publication{Object: "a", Text: []byte(returns("x")), IfMatch: storage.Hash(nil)}, errs.Precondition, 0},
-		"no version at all":    {model.Publication{Object: "new", Text: []byte(returns("x")), IfMatch: storage.Hash(nil)}, errs.Precondition, 0},
-		"a module":             {model.Publication{Object: "lib_m", Text: []byte("return 1")}, errs.Conflict, 0},
-		"a new module":         {model.Publication{Object: "lib_n", Text: []byte("return 1")}, errs.Conflict, 0},
-		"a long message":       {model.Publication{Object: "a", Text: []byte(returns("x")), Message: long}, errs.Invalid, 0},
-		"a long author":        {model.Publication{Object: "a", Text: []byte(returns("x")), Author: long}, errs.Invalid, 0},
-		"an author of no text": {model.Publication{Object: "a", Text: []byte(returns("x")), Author: "\xff"}, errs.Invalid, 0},
+		"does not compile":     {Publication{Object: "a", Text: []byte(broken)}, errs.Source, 2},
+		"does not load":        {Publication{Object: "a", Text: []byte("\n\nerror('no')")}, errs.Source, 3},
+		"does not exist yet":   {Publication{Object: "new", Text: []byte(broken)}, errs.Source, 2},
+		"an unknown module":    {Publication{Object: "a", Text: []byte("require 'none'")}, errs.Source, 1},
+		"another version":      {Publication{Object: "a", Text: []byte(returns("x")), IfMatch: storage.Hash(nil)}, errs.Precondition, 0},
+		"no version at all":    {Publication{Object: "new", Text: []byte(returns("x")), IfMatch: storage.Hash(nil)}, errs.Precondition, 0},
+		"a module":             {Publication{Object: "lib_m", Text: []byte("return 1")}, errs.Conflict, 0},
+		"a new module":         {Publication{Object: "lib_n", Text: []byte("return 1")}, errs.Conflict, 0},
+		"a long message":       {Publication{Object: "a", Text: []byte(returns("x")), Message: long}, errs.Invalid, 0},
+		"a long author":        {Publication{Object: "a", Text: []byte(returns("x")), Author: long}, errs.Invalid, 0},
+		"an author of no text": {Publication{Object: "a", Text: []byte(returns("x")), Author: "\xff"}, errs.Invalid, 0},
 	} {
 		_, err := publish(c.p)
 		if e := errs.From(err); e == nil || e.Kind != c.kind || e.Line != c.line {
@@ -49,12 +48,12 @@ func TestPublish(t *testing.T) {
 		t.Errorf("the file of a is in trouble: %s", got)
 	}
 
-	done, err := publish(model.Publication{Object: "a", Text: []byte(returns("two")), IfMatch: storage.Hash([]byte(returns("one")))})
-	if err != nil || done != (model.Published{Version: 2, Hash: storage.Hash([]byte(returns("two"))), Minted: true}) {
+	done, err := publish(Publication{Object: "a", Text: []byte(returns("two")), IfMatch: storage.Hash([]byte(returns("one")))})
+	if err != nil || done != (Published{Version: 2, Hash: storage.Hash([]byte(returns("two"))), Minted: true}) {
 		t.Errorf("%+v, %v", done, err)
 	}
 	b.expect("a", "two")
-	if done, err = publish(model.Publication{Object: "a", Text: []byte(returns("two"))}); err != nil || done.Version != 2 || done.Minted {
+	if done, err = publish(Publication{Object: "a", Text: []byte(returns("two"))}); err != nil || done.Version != 2 || done.Minted {
 		t.Errorf("the same text again: %+v, %v", done, err)
 	}
 	b.wantVersions("a", returns("one"), returns("two"))

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/testenv"
@@ -58,7 +57,7 @@ func (c *changes) text(loads bool) string {
 }
 
 // made notes a change that was acknowledged.
-func (c *changes) made(done model.Published, text string, rolled bool) {
+func (c *changes) made(done Published, text string, rolled bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.elsewhere = true
@@ -75,7 +74,7 @@ func (c *changes) made(done model.Published, text string, rolled bool) {
 // overHTTP makes one change that does not come from the file.
 func (c *changes) overHTTP(r *rand.Rand) {
 	ctx := c.t.Context()
-	p := model.Publication{Object: "a", Author: "someone"}
+	p := Publication{Object: "a", Author: "someone"}
 	switch r.IntN(6) {
 	case 0: // a rollback
 		list, err := c.Store.Versions(ctx, storage.VersionsQuery{Object: "a", Limit: storage.MaxPage})
@@ -181,7 +180,7 @@ func (c *changes) standing() string {
 		return fmt.Sprintf("the file is there (%v), and the object is not (%v)", err, missing)
 	case string(s.Text) != newest:
 		return fmt.Sprintf("%q is served, and the newest is %q", s.Text, newest)
-	case file == newest && kind == "", kind == model.Refused && !c.written[file].loads, kind == model.Conflict && file != newest && c.elsewhere:
+	case file == newest && kind == "", kind == Refused && !c.written[file].loads, kind == Conflict && file != newest && c.elsewhere:
 		if file == newest {
 			c.elsewhere = false
 		}
@@ -246,7 +245,7 @@ func TestRandomChanges(t *testing.T) {
 	c.rest()
 	r := rand.New(rand.NewPCG(seed, 0))
 	for round := range liveRounds() {
-		if c.troubleOf("a").Kind == model.Conflict && r.IntN(3) > 0 { // whose edit it is gives it up
+		if c.troubleOf("a").Kind == Conflict && r.IntN(3) > 0 { // whose edit it is gives it up
 			c.must(os.Remove(c.path("a.lua")))
 			c.until("the conflict is over", func() bool { return c.troubleOf("a").Kind == "" })
 		}
@@ -298,6 +297,6 @@ func (c *changes) unwritten() {
 	c.t.Helper()
 	text := c.text(true)
 	c.must(c.putUnwritten("a", text))
-	c.made(model.Published{Version: c.info("a").Head, Minted: true}, text, false)
+	c.made(Published{Version: c.info("a").Head, Minted: true}, text, false)
 	c.restart()
 }

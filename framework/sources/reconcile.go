@@ -13,7 +13,6 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -22,7 +21,7 @@ import (
 
 // held gives the hash of the version that the file is known to hold; empty if that is none. If
 // storage has lost the version, it gives the hash of no text.
-func (o *Objects) held(ctx context.Context, info storage.ObjectInfo) (string, error) {
+func (o *Manager) held(ctx context.Context, info storage.ObjectInfo) (string, error) {
 	switch info.Working {
 	case 0:
 		return "", nil
@@ -42,7 +41,7 @@ func (o *Objects) held(ctx context.Context, info storage.ObjectInfo) (string, er
 // reconcile brings an object or module in line with its file, which is nil if there is none. It may be
 // repeated. The caller has the lock. An error means that storage or the registry failed; all else that
 // is wrong becomes the object's trouble.
-func (o *Objects) reconcile(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) error {
+func (o *Manager) reconcile(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) error {
 	removed := o.isRemoved(at.object)
 	_, out := o.Look(at.object)
 	untouched := o.Registry != nil && o.Folder.Untouched(at.path)
@@ -91,7 +90,7 @@ func (o *Objects) reconcile(ctx context.Context, at place, file *scriptdir.Scrip
 // halfReplaced reports whether a script and its texts are partly those of the version that the files are known to hold, and
 // partly those of the newest: the station was killed while it replaced them. If nobody has touched them while this station
 // ran, texts may be missing too.
-func (o *Objects) halfReplaced(ctx context.Context, info storage.ObjectInfo, source []byte, untouched bool) (bool, error) {
+func (o *Manager) halfReplaced(ctx context.Context, info storage.ObjectInfo, source []byte, untouched bool) (bool, error) {
 	script, texts := luahost.Split(source)
 	if info.Working == 0 || info.Working == info.Head && !untouched || len(texts) == 0 {
 		return false, nil
@@ -116,7 +115,7 @@ func (o *Objects) halfReplaced(ctx context.Context, info storage.ObjectInfo, sou
 }
 
 // reconcileMissing brings an object in line that has no file.
-func (o *Objects) reconcileMissing(ctx context.Context, at place, info storage.ObjectInfo) error {
+func (o *Manager) reconcileMissing(ctx context.Context, at place, info storage.ObjectInfo) error {
 	s, _ := o.Look(at.object)
 	switch {
 	case info.Hash == "", o.isRemoved(at.object):
@@ -141,7 +140,7 @@ func (o *Objects) reconcileMissing(ctx context.Context, at place, info storage.O
 
 // leftover deals with a script that nobody has written while this station ran: it may be from before an absence, or from
 // an older container image. done is false for an edit that was made while the station was down.
-func (o *Objects) leftover(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) (done bool, err error) {
+func (o *Manager) leftover(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) (done bool, err error) {
 	if info.Hash == "" {
 		source, known := o.Registry.Source(at.object)
 		switch {
@@ -163,13 +162,13 @@ func (o *Objects) leftover(ctx context.Context, at place, file *scriptdir.Script
 }
 
 // leave leaves a file as it is until somebody saves it again.
-func (o *Objects) leave(at place, why string) {
+func (o *Manager) leave(at place, why string) {
 	o.Folder.Leave(at.path)
 	o.Log.Warn("script is not published, since "+why+": save it again if all stations shall have it", "object", at.object, "path", at.path)
 }
 
 // numberOf gives the newest version of an object that has a text; 0 if there is none.
-func (o *Objects) numberOf(ctx context.Context, object id.Object, hash string) (number uint64, err error) {
+func (o *Manager) numberOf(ctx context.Context, object id.Object, hash string) (number uint64, err error) {
 	err = kernel.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
 		if v.Hash == hash {
 			number = v.Number
@@ -180,7 +179,7 @@ func (o *Objects) numberOf(ctx context.Context, object id.Object, hash string) (
 }
 
 // isRemoved reports whether the cluster has taken an object or module out of service.
-func (o *Objects) isRemoved(object id.Object) bool {
+func (o *Manager) isRemoved(object id.Object) bool {
 	if o.Registry == nil {
 		return false
 	}
@@ -189,7 +188,7 @@ func (o *Objects) isRemoved(object id.Object) bool {
 }
 
 // refresh writes the newest version into the file, which holds an older one or is not there, and serves it.
-func (o *Objects) refresh(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) error {
+func (o *Manager) refresh(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) error {
 	head, err := o.Store.Version(ctx, at.object, info.Head)
 	if err != nil {
 		return err
@@ -207,7 +206,7 @@ func (o *Objects) refresh(ctx context.Context, at place, file *scriptdir.Script,
 		if err := o.serveNewest(ctx, at, head.Text, info); err != nil {
 			return err
 		}
-		t := model.Trouble{Kind: model.Behind, File: at.path, Serving: info.Head, Message: fmt.Sprintf("the file could not be replaced by version %d: %v", info.Head, err)}
+		t := Trouble{Kind: Behind, File: at.path, Serving: info.Head, Message: fmt.Sprintf("the file could not be replaced by version %d: %v", info.Head, err)}
 		if file != nil {
 			t.Hash = file.Hash
 		}
@@ -224,7 +223,7 @@ func (o *Objects) refresh(ctx context.Context, at place, file *scriptdir.Script,
 }
 
 // serveNewest serves the newest version, with the modules that it names, and ends the trouble.
-func (o *Objects) serveNewest(ctx context.Context, at place, text []byte, info storage.ObjectInfo) error {
+func (o *Manager) serveNewest(ctx context.Context, at place, text []byte, info storage.ObjectInfo) error {
 	if at.module != "" {
 		o.setModule(at, luahost.CompileModule(at.module, text), text, info.Head)
 		o.untrouble(at)
@@ -252,7 +251,7 @@ func (o *Objects) serveNewest(ctx context.Context, at place, text []byte, info s
 }
 
 // take makes an edit the newest version.
-func (o *Objects) take(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) error {
+func (o *Manager) take(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) error {
 	if o.Registry != nil && !o.watching { // nothing waits for the registry while the station starts
 		o.Folder.Again(at.path, 0)
 		if info.Hash == "" {
@@ -279,7 +278,7 @@ func (o *Objects) take(ctx context.Context, at place, file scriptdir.Script, inf
 }
 
 // changedTexts says which of the files that a script embeds are others than in the version that serves; empty if none is.
-func (o *Objects) changedTexts(at place, source []byte) string {
+func (o *Manager) changedTexts(at place, source []byte) string {
 	s, err := o.Look(at.object)
 	if err != nil || s.Version == 0 {
 		return ""
@@ -298,13 +297,13 @@ func (o *Objects) changedTexts(at place, source []byte) string {
 	if len(changed) == 0 || len(changed) == 1 && changed[0] == at.path {
 		return ""
 	}
-	return textutil.Clip(" (changed: "+strings.Join(changed, ", "), model.MaxMessage/2) + ")"
+	return textutil.Clip(" (changed: "+strings.Join(changed, ", "), MaxMessage/2) + ")"
 }
 
 // keep makes sure that an object whose file cannot be served is in service all the same, and gives the
 // version: the one that serves, else the newest that is stored. If none loads, the object answers why,
 // which is what its author needs to see.
-func (o *Objects) keep(ctx context.Context, at place, text []byte, info storage.ObjectInfo, why error) (uint64, error) {
+func (o *Manager) keep(ctx context.Context, at place, text []byte, info storage.ObjectInfo, why error) (uint64, error) {
 	if s, err := o.Look(at.object); err == nil && s.Version > 0 {
 		return s.Version, nil
 	}
@@ -334,7 +333,7 @@ func (o *Objects) keep(ctx context.Context, at place, text []byte, info storage.
 
 // serveError has an object or module answer why there is nothing to serve. text is nil if that is not
 // the fault of a text.
-func (o *Objects) serveError(at place, text []byte, info storage.ObjectInfo, why error) {
+func (o *Manager) serveError(at place, text []byte, info storage.ObjectInfo, why error) {
 	switch {
 	case at.module != "":
 		o.setModule(at, luahost.Module{Err: errs.Wrap(errs.Source, "publish", why, "The module %s is out of service: %s", at.path, errs.From(why).Text())}, text, 0)
@@ -346,7 +345,7 @@ func (o *Objects) serveError(at place, text []byte, info storage.ObjectInfo, why
 }
 
 // remove takes an object out of service, or a module from those that may be required. What is stored of it stays.
-func (o *Objects) remove(at place) {
+func (o *Manager) remove(at place) {
 	o.untrouble(at)
 	if _, err := o.Look(at.object); err != nil {
 		return

@@ -42,14 +42,14 @@ type Script struct {
 var _ kernel.Program = (*Script)(nil)
 
 // script gives a text that runs with the modules as they are now.
-func (o *Objects) script(file string, text []byte) *Script {
+func (o *Manager) script(file string, text []byte) *Script {
 	s := &Script{file: file, text: text, Limits: o.Limits, settings: o.Settings, modules: o.modules.newest}
 	s.recorded.Store(!bytes.Contains(text, []byte("recorded")))
 	return s
 }
 
 // pinned gives a version's script, with the modules that it ran with. Errors: those of storage.
-func (o *Objects) pinned(ctx context.Context, file string, text []byte, uses []storage.Use) (*Script, error) {
+func (o *Manager) pinned(ctx context.Context, file string, text []byte, uses []storage.Use) (*Script, error) {
 	p := o.script(file, text)
 	var err error
 	if !o.modules.have(uses) {
@@ -59,7 +59,7 @@ func (o *Objects) pinned(ctx context.Context, file string, text []byte, uses []s
 }
 
 // failing gives a script that answers an error to each call.
-func (o *Objects) failing(text []byte, err error) *Script {
+func (o *Manager) failing(text []byte, err error) *Script {
 	p := o.script("", text)
 	p.once.Do(func() { p.err = err })
 	return p
@@ -163,7 +163,7 @@ type Declared struct {
 
 // Declared loads a script when somebody first asks, in the place of one that runs. One that does not
 // load declares nothing. One that takes too long, maybe since the machine is busy, is loaded again for whoever asks next.
-func (o *Objects) Declared(ctx context.Context, s *Script) (*Declared, error) {
+func (o *Manager) Declared(ctx context.Context, s *Script) (*Declared, error) {
 	if d := s.declared.Load(); d != nil {
 		return d, nil
 	}
@@ -175,7 +175,7 @@ func (o *Objects) Declared(ctx context.Context, s *Script) (*Declared, error) {
 			return
 		}
 		defer vm.Close()
-		d.Fields, d.Methods, d.Routes = vm.Declares(model.MaxDeclared), vm.Methods(), vm.Routes()
+		d.Fields, d.Methods, d.Routes = vm.Declares(MaxDeclared), vm.Methods(), vm.Routes()
 		d.Description = description(d.Fields)
 		d.Hosts, _ = vm.Hosts()
 		d.Readers, _ = vm.Readers()
@@ -200,7 +200,7 @@ func (o *Objects) Declared(ctx context.Context, s *Script) (*Declared, error) {
 }
 
 // Saved says when the version was saved that an object runs.
-func (o *Objects) Saved(ctx context.Context, s Served) (time.Time, error) {
+func (o *Manager) Saved(ctx context.Context, s Served) (time.Time, error) {
 	if t := s.Script.saved.Load(); t != nil {
 		return *t, nil
 	}

@@ -58,7 +58,7 @@ var lateTime = 10 * time.Second
 
 // Site gives the object that visitors find at a host name or an address, which is in lower case and without a port; empty if
 // there is none. Errors: errs.Unavailable if scripts still load.
-func (o *Objects) Site(ctx context.Context, name string) (id.Object, error) {
+func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
 	s := &o.sites
 	if object := s.find(name); s.known.Load() && s.isAsked(object) {
 		return object, nil
@@ -111,7 +111,7 @@ func (s *sites) settle(ctx context.Context) error {
 }
 
 // putSite has the script be asked that an object was put into service with. Until then the object keeps the names that it has.
-func (o *Objects) putSite(served Served) {
+func (o *Manager) putSite(served Served) {
 	if !o.mentions(served, "host") { // it cannot set object.host
 		o.dropSite(served.Object)
 		return
@@ -134,7 +134,7 @@ func (o *Objects) putSite(served Served) {
 }
 
 // dropSite frees the names of an object that has left service, or whose script has none.
-func (o *Objects) dropSite(object id.Object) {
+func (o *Manager) dropSite(object id.Object) {
 	s := &o.sites
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -155,7 +155,7 @@ func (s *sites) asked(object id.Object) {
 }
 
 // askSites asks the scripts that are put into service for their names, until ctx ends.
-func (o *Objects) askSites(ctx context.Context) {
+func (o *Manager) askSites(ctx context.Context) {
 	late := map[id.Object]*Script{} // that could not be asked
 	var retry <-chan time.Time
 	for {
@@ -188,7 +188,7 @@ func (o *Objects) askSites(ctx context.Context) {
 }
 
 // ask has an object have the names that its script says, and reports whether that could be found out.
-func (o *Objects) ask(ctx context.Context, object id.Object, script *Script) bool {
+func (o *Manager) ask(ctx context.Context, object id.Object, script *Script) bool {
 	names, born, err := o.namesOf(ctx, object, script)
 	s := &o.sites
 	s.mu.Lock()
@@ -210,7 +210,7 @@ func (o *Objects) ask(ctx context.Context, object id.Object, script *Script) boo
 }
 
 // namesOf gives the host names that a script has, and when the first version of its object was saved.
-func (o *Objects) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, err error) {
+func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, err error) {
 	d, err := o.Declared(ctx, script)
 	switch {
 	case err != nil:
@@ -226,7 +226,7 @@ func (o *Objects) namesOf(ctx context.Context, object id.Object, script *Script)
 
 // rename gives an object the names that its script has. If others have one too, visitors find the oldest object there. The
 // caller has the lock.
-func (o *Objects) rename(object id.Object, names []string) {
+func (o *Manager) rename(object id.Object, names []string) {
 	s := &o.sites
 	one := s.all[object]
 	had := one.names
@@ -264,7 +264,7 @@ func (o *Objects) rename(object id.Object, names []string) {
 // claimNames says why a script may not be saved with the names that it has: another object has one. Until the function that it
 // gives is called, no other script with names is saved. A start refuses no name: of two objects that have one, the older keeps
 // it. Errors: errs.Source; errs.Unavailable.
-func (o *Objects) claimNames(ctx context.Context, at place, p *Script, names []string, fromFile bool) (release func(), err error) {
+func (o *Manager) claimNames(ctx context.Context, at place, p *Script, names []string, fromFile bool) (release func(), err error) {
 	s := &o.sites
 	if len(names) == 0 || !o.watching {
 		s.accept(at.path)
@@ -297,7 +297,7 @@ func (o *Objects) claimNames(ctx context.Context, at place, p *Script, names []s
 // freeNames takes names from objects whose files are gone: somebody has renamed the file, and the object leaves service in a moment.
 // So it does where a file has a name no more, and waits for another one: two scripts may swap their names. If a file comes back as it
 // was, so do the names.
-func (o *Objects) freeNames(at place, names []string) {
+func (o *Manager) freeNames(at place, names []string) {
 	s := &o.sites
 	free := map[place][]string{}
 	for _, name := range names {
@@ -333,7 +333,7 @@ func (s *sites) accept(path string) {
 }
 
 // checkNames says why the script of an archive may make no new object: another one has a name of its.
-func (o *Objects) checkNames(p *Script) error {
+func (o *Manager) checkNames(p *Script) error {
 	vm, err := p.Load(nil)
 	if err != nil {
 		return err

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -54,7 +53,7 @@ func TestSiteNames(t *testing.T) {
 	b.wantSite("www.example.com", "")
 	b.rest()
 	b.save("shop.lua", at("'www.example.com'", "broken")+" end")
-	b.until("the file is refused", func() bool { return b.troubleOf("shop").Kind == model.Refused })
+	b.until("the file is refused", func() bool { return b.troubleOf("shop").Kind == Refused })
 	b.wantSite("shop.example.com", "shop")
 	b.restart()
 	b.wantSite("shop.example.com", "shop")
@@ -80,7 +79,7 @@ func TestNameIsTaken(t *testing.T) {
 		t.Errorf("a copy takes the name: %v", err)
 	}
 	b.save("other.lua", taken)
-	b.until("the file is refused", func() bool { return b.troubleOf("other").Kind == model.Refused })
+	b.until("the file is refused", func() bool { return b.troubleOf("other").Kind == Refused })
 	b.wantSite("other.example.com", "")
 	b.must(b.put("shop", at("'shop.example.com'", "again")))
 	b.wantSite("shop.example.com", "shop")
@@ -134,7 +133,7 @@ func TestNamesAreSwapped(t *testing.T) {
 
 	// a file that is put back gives nothing up
 	b.save("a.lua", at(x, "refused"))
-	b.until("the file is refused", func() bool { return b.troubleOf("a").Kind == model.Refused })
+	b.until("the file is refused", func() bool { return b.troubleOf("a").Kind == Refused })
 	b.save("a.lua", at(y, "new a"))
 	b.until("the trouble is over", func() bool { return b.troubleOf("a").Kind == "" })
 	if err := b.put("c", at("'y.example.com'", "c")); !errs.Is(err, errs.Source) {
@@ -142,7 +141,7 @@ func TestNamesAreSwapped(t *testing.T) {
 	}
 
 	b.save("d.lua", at("'y.example.com'", "d"))
-	b.until("the new file is refused", func() bool { return b.troubleOf("d").Kind == model.Refused })
+	b.until("the new file is refused", func() bool { return b.troubleOf("d").Kind == Refused })
 	b.must(b.put("a", returns("none")))
 	b.awaitSite("y.example.com", "d")
 }

@@ -55,7 +55,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // Open brings scripts into service, and their files in line with the versions that are stored, as if all files had just
 // changed. An object that is damaged, or of which storage takes no change, keeps no other from serving. An error means
 // that the folder cannot be read, that storage does not list its objects, or that ctx ended.
-func (o *Objects) Open(ctx context.Context) error {
+func (o *Manager) Open(ctx context.Context) error {
 	if err := Persist(ctx, func() (err error) { o.heads, err = o.listHeads(ctx); return err }); err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (o *Objects) Open(ctx context.Context) error {
 }
 
 // listHeads gives what storage knows of all objects.
-func (o *Objects) listHeads(ctx context.Context) (map[id.Object]storage.ObjectInfo, error) {
+func (o *Manager) listHeads(ctx context.Context) (map[id.Object]storage.ObjectInfo, error) {
 	all := map[id.Object]storage.ObjectInfo{}
 	for q := (storage.ObjectsQuery{Limit: storage.MaxPage}); ; {
 		page, err := o.Store.Objects(ctx, q)
@@ -103,7 +103,7 @@ func (o *Objects) listHeads(ctx context.Context) (map[id.Object]storage.ObjectIn
 }
 
 // info gives what is stored of an object's source. While the station starts that is known of all objects.
-func (o *Objects) info(ctx context.Context, object id.Object) (info storage.ObjectInfo, err error) {
+func (o *Manager) info(ctx context.Context, object id.Object) (info storage.ObjectInfo, err error) {
 	if o.heads != nil {
 		info = o.heads[object]
 	} else {
@@ -115,7 +115,7 @@ func (o *Objects) info(ctx context.Context, object id.Object) (info storage.Obje
 
 // missing gives where the scripts of objects are to be written that have none. In a cluster these are all that it knows and
 // that nobody has removed.
-func (o *Objects) missing(ctx context.Context, paths []string) (missing []string, err error) {
+func (o *Manager) missing(ctx context.Context, paths []string) (missing []string, err error) {
 	there := map[id.Object]bool{}
 	for _, path := range paths {
 		object, _, _ := scriptdir.Name(path)
@@ -147,7 +147,7 @@ const readFrom = "Read from "
 
 // oldPath is where the script of an object is written that has no file: in the folder in which it had
 // one, here or on the station that it was exported from.
-func (o *Objects) oldPath(ctx context.Context, object id.Object) (string, error) {
+func (o *Manager) oldPath(ctx context.Context, object id.Object) (string, error) {
 	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: storage.MaxPage})
 	for _, v := range list {
 		path, ok := strings.CutPrefix(v.Message, readFrom)

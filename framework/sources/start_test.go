@@ -28,11 +28,11 @@ var (
 )
 
 // told gives the metadata of an object.
-func (b *bench) told(object id.Object) model.Metadata {
+func (b *bench) told(object id.Object) Metadata {
 	b.t.Helper()
 	s, err := b.Look(object)
 	b.must(err)
-	m := model.Metadata{Object: object, Version: s.Version, Hash: s.Hash}
+	m := Metadata{Object: object, Version: s.Version, Hash: s.Hash}
 	if t := b.Trouble(s); t.Kind != "" {
 		m.Trouble = &t
 	}
@@ -60,7 +60,7 @@ func TestStartWithDamagedObjects(t *testing.T) {
 			t.Errorf("%s answers %q", object, got)
 		}
 		m := b.told(object)
-		if m.Trouble == nil || m.Trouble.Kind != model.Pending || m.Trouble.Serving != 0 || !strings.Contains(m.Trouble.Message, errs.From(why).Text()) {
+		if m.Trouble == nil || m.Trouble.Kind != Pending || m.Trouble.Serving != 0 || !strings.Contains(m.Trouble.Message, errs.From(why).Text()) {
 			t.Errorf("the metadata of %s is %+v, with the trouble %+v", object, m, m.Trouble)
 		}
 		if !strings.Contains(b.log.String(), "object="+string(object)) {
@@ -92,7 +92,7 @@ func TestStartWithDamagedObjects(t *testing.T) {
 func (b *bench) withheld(object id.Object) {
 	b.t.Helper()
 	b.until("it is out of service", func() bool {
-		return b.answer(object) == "out_of_service" && b.troubleOf(object).Kind == model.Pending
+		return b.answer(object) == "out_of_service" && b.troubleOf(object).Kind == Pending
 	})
 	if s, err := b.Look(object); err != nil || errs.From(s.OutOfService()).CodeOf() != model.OutOfService || s.Text != nil {
 		b.t.Errorf("an object that is out of service is %+v, with the error %v", s, err)
@@ -117,12 +117,12 @@ func TestMendAWithheldObject(t *testing.T) {
 			if m := b.told("a"); m.Hash != newest || m.Version != 0 {
 				t.Errorf("the metadata is %+v", m)
 			}
-			_, err := b.Publish(t.Context(), model.Publication{Object: "a", Text: []byte(returns("three")), IfMatch: newest})
+			_, err := b.Publish(t.Context(), Publication{Object: "a", Text: []byte(returns("three")), IfMatch: newest})
 			b.must(err)
 			b.expect("a", "three")
-			want := model.TroubleKind("")
+			want := TroubleKind("")
 			if how == "edited" {
-				want = model.Conflict // as after any put beside an edit
+				want = Conflict // as after any put beside an edit
 			}
 			if got := b.troubleOf("a"); got.Kind != want || got.Kind != "" && got.Serving != 3 {
 				t.Errorf("then the trouble is %+v", got)
@@ -168,7 +168,7 @@ func TestStartWithALostRow(t *testing.T) {
 	b.expect("a", "two")
 	b.expect("b", "two")
 	b.rest()
-	if got := b.troubleOf("a"); got.Kind != model.Conflict || got.Serving != 2 || b.file("a.lua") != returns("one") {
+	if got := b.troubleOf("a"); got.Kind != Conflict || got.Serving != 2 || b.file("a.lua") != returns("one") {
 		t.Errorf("the file holds %q, and the trouble is %+v", b.file("a.lua"), got)
 	}
 	if got := b.troubleOf("b"); got.Kind != "" || b.file("b.lua") != returns("two") {
@@ -223,7 +223,7 @@ func TestStartWithAnUnreadableFile(t *testing.T) {
 	for _, object := range []id.Object{"a", "lib_m"} {
 		b.until("the file is what is wrong", func() bool {
 			got := b.troubleOf(object)
-			return got.Kind == model.Refused && got.Serving == 1 && strings.Contains(got.Message, "the file cannot be read")
+			return got.Kind == Refused && got.Serving == 1 && strings.Contains(got.Message, "the file cannot be read")
 		})
 	}
 	b.must(os.Remove(b.path("a.lua")))
@@ -249,7 +249,7 @@ func TestTroubleOfAnUnreadableFile(t *testing.T) {
 	b.expect("none", "out_of_service")
 	for object, serving := range map[id.Object]uint64{"a": 1, "lib_m": 1, "none": 0} {
 		m := b.told(object)
-		if m.Trouble == nil || m.Trouble.Kind != model.Refused || m.Trouble.Serving != serving || m.Trouble.File == "" || !strings.Contains(m.Trouble.Message, "the file cannot be read") {
+		if m.Trouble == nil || m.Trouble.Kind != Refused || m.Trouble.Serving != serving || m.Trouble.File == "" || !strings.Contains(m.Trouble.Message, "the file cannot be read") {
 			t.Errorf("the metadata of %s has the trouble %+v", object, m.Trouble)
 		}
 	}

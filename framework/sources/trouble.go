@@ -11,7 +11,6 @@ import (
 	"unicode/utf8"
 
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -19,14 +18,14 @@ import (
 )
 
 // refuse leaves the version in service that is, since a text does not load. text is nil if the file cannot be read.
-func (o *Objects) refuse(ctx context.Context, at place, text []byte, info storage.ObjectInfo, why error) error {
+func (o *Manager) refuse(ctx context.Context, at place, text []byte, info storage.ObjectInfo, why error) error {
 	serving, err := o.keep(ctx, at, text, info, why)
 	if err != nil {
 		return err
 	}
 	e := errs.From(why)
 	file, line, message := luahost.Place(e.Text())
-	t := model.Trouble{Kind: model.Refused, File: cmp.Or(file, at.path), Line: cmp.Or(line, e.Line), Message: message, Serving: serving}
+	t := Trouble{Kind: Refused, File: cmp.Or(file, at.path), Line: cmp.Or(line, e.Line), Message: message, Serving: serving}
 	if text != nil {
 		t.Hash = storage.Hash(text)
 	}
@@ -35,7 +34,7 @@ func (o *Objects) refuse(ctx context.Context, at place, text []byte, info storag
 }
 
 // contradict leaves an edit of an older version alone, unless it never loaded.
-func (o *Objects) contradict(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) error {
+func (o *Manager) contradict(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) error {
 	if replaced, err := o.replaceBroken(ctx, at, file, info); replaced || err != nil {
 		return err
 	}
@@ -45,13 +44,13 @@ func (o *Objects) contradict(ctx context.Context, at place, file scriptdir.Scrip
 	}
 	message := fmt.Sprintf("the file is a change of version %d, and the newest is version %d: put that one's changes into the file too and run \"station save %s %s\" where the station was started, or remove the file to have the newest version written",
 		info.Working, info.Head, at.object, o.Folder.Path(at.path))
-	o.trouble(ctx, at, model.Trouble{Kind: model.Conflict, Hash: file.Hash, File: at.path, Serving: serving, Message: message})
+	o.trouble(ctx, at, Trouble{Kind: Conflict, Hash: file.Hash, File: at.path, Serving: serving, Message: message})
 	return nil
 }
 
 // replaceBroken writes the newest version, which did not come from the file, over a text that does not load, and says
 // whether it did.
-func (o *Objects) replaceBroken(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) (bool, error) {
+func (o *Manager) replaceBroken(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) (bool, error) {
 	if broken, err := o.keepBroken(ctx, at, file, info.Head); !broken || err != nil {
 		return false, err
 	}
@@ -60,8 +59,8 @@ func (o *Objects) replaceBroken(ctx context.Context, at place, file scriptdir.Sc
 
 // keepBroken has the object's log keep what its file holds, since a version takes its place. That is done only for a text
 // that does not load. A file in conflict is left alone: somebody may have begun to merge it.
-func (o *Objects) keepBroken(ctx context.Context, at place, file scriptdir.Script, version uint64) (broken bool, err error) {
-	if at.module != "" || o.troubleOf(at.object).Kind == model.Conflict {
+func (o *Manager) keepBroken(ctx context.Context, at place, file scriptdir.Script, version uint64) (broken bool, err error) {
+	if at.module != "" || o.troubleOf(at.object).Kind == Conflict {
 		return false, nil
 	}
 	if _, err := o.script("", file.Text).check(); !errs.Is(err, errs.Source) {
@@ -76,7 +75,7 @@ func (o *Objects) keepBroken(ctx context.Context, at place, file scriptdir.Scrip
 	return err == nil, err
 }
 
-func (o *Objects) note(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
+func (o *Manager) note(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
 	text, err := json.Marshal(fields)
 	if err != nil {
 		return err
@@ -86,7 +85,7 @@ func (o *Objects) note(ctx context.Context, object id.Object, level storage.Leve
 
 // trouble notes what is wrong with an object's file, and says it once: in the station's log, and in the
 // object's own if that can be stored.
-func (o *Objects) trouble(ctx context.Context, at place, t model.Trouble) {
+func (o *Manager) trouble(ctx context.Context, at place, t Trouble) {
 	t.Time = time.Now().UTC().Truncate(time.Microsecond)
 	o.mu.Lock()
 	was := o.troubles[at.object]
@@ -100,10 +99,10 @@ func (o *Objects) trouble(ctx context.Context, at place, t model.Trouble) {
 		return
 	}
 	o.Dispatch.Changes.Touch(at.object)
-	log, message := o.Log.Error, map[model.TroubleKind]string{
-		model.Refused: "script does not load", model.Conflict: "script is in conflict", model.Pending: "object is out of service", model.Behind: "script is behind",
+	log, message := o.Log.Error, map[TroubleKind]string{
+		Refused: "script does not load", Conflict: "script is in conflict", Pending: "object is out of service", Behind: "script is behind",
 	}[t.Kind]
-	if t.Kind == model.Pending && t.Serving > 0 {
+	if t.Kind == Pending && t.Serving > 0 {
 		log, message = o.Log.Warn, "script is pending"
 	}
 	where := t.File
@@ -116,7 +115,7 @@ func (o *Objects) trouble(ctx context.Context, at place, t model.Trouble) {
 		return
 	}
 	log(message, "object", at.object, "path", at.path, "serving_version", t.Serving, "error", text)
-	if t.Kind == model.Pending {
+	if t.Kind == Pending {
 		return // there is nothing to write it to
 	}
 	err := o.note(ctx, at.object, storage.Error, text, map[string]any{"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving})
@@ -126,7 +125,7 @@ func (o *Objects) trouble(ctx context.Context, at place, t model.Trouble) {
 }
 
 // untrouble says that an object runs what its file holds.
-func (o *Objects) untrouble(at place) {
+func (o *Manager) untrouble(at place) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if _, had := o.troubles[at.object]; had {
@@ -137,14 +136,14 @@ func (o *Objects) untrouble(at place) {
 }
 
 // troubleOf gives what is wrong with an object's file; without a kind if nothing is.
-func (o *Objects) troubleOf(object id.Object) model.Trouble {
+func (o *Manager) troubleOf(object id.Object) Trouble {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	return o.troubles[object]
 }
 
 // Troubles gives what is wrong with the files of objects and modules. It looks at no file, so it does not know of two for one object.
-func (o *Objects) Troubles() map[id.Object]model.Trouble {
+func (o *Manager) Troubles() map[id.Object]Trouble {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	return maps.Clone(o.troubles)
@@ -152,7 +151,7 @@ func (o *Objects) Troubles() map[id.Object]model.Trouble {
 
 // Trouble gives what is wrong with an object's file, or that there is another file for the object;
 // without a kind if nothing is.
-func (o *Objects) Trouble(s Served) model.Trouble {
+func (o *Manager) Trouble(s Served) Trouble {
 	t := o.troubleOf(s.Object)
 	if t.Kind != "" {
 		return t
@@ -160,7 +159,7 @@ func (o *Objects) Trouble(s Served) model.Trouble {
 	for _, twin := range o.Folder.Twins(s.Object) {
 		if twin.Path != s.Path {
 			left := scriptdir.Twice{Object: s.Object, Path: twin.Path, Other: s.Path}
-			return model.Trouble{Kind: model.Refused, Time: twin.Changed, File: twin.Path, Message: left.Error(), Serving: s.Version}
+			return Trouble{Kind: Refused, Time: twin.Changed, File: twin.Path, Message: left.Error(), Serving: s.Version}
 		}
 	}
 	return t

@@ -3,7 +3,6 @@ package sources
 import (
 	"testing"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -17,7 +16,7 @@ func TestNotUTF8(t *testing.T) {
 		for _, object := range []id.Object{"a", "new", "lib_m", "lib_new"} {
 			b.until(string(object)+" is refused", func() bool {
 				got := b.troubleOf(object)
-				return got.Kind == model.Refused && got.Line == 2 && got.Message == "the byte 0xe9 is not UTF-8: save the script as UTF-8"
+				return got.Kind == Refused && got.Line == 2 && got.Message == "the byte 0xe9 is not UTF-8: save the script as UTF-8"
 			})
 		}
 		b.expect("a", "one")

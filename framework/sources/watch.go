@@ -13,7 +13,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -27,7 +26,7 @@ const (
 
 // Watch keeps objects in line with their files, and with the registry of a cluster, until the function
 // that it gives is called.
-func (o *Objects) Watch(ctx context.Context) (end func()) {
+func (o *Manager) Watch(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
 	o.watching, o.began = true, time.Now()
@@ -51,7 +50,7 @@ func (o *Objects) Watch(ctx context.Context) (end func()) {
 
 // takeIn brings objects in line with files that have changed together. Modules come first, so that no
 // new script runs with an old one. Then come the scripts, and last what was removed: a script may have moved.
-func (o *Objects) takeIn(ctx context.Context, paths []string) {
+func (o *Manager) takeIn(ctx context.Context, paths []string) {
 	var modules, gone []string
 	scripts := map[id.Object][]string{}
 	for _, path := range paths {
@@ -82,7 +81,7 @@ func (o *Objects) takeIn(ctx context.Context, paths []string) {
 
 // sortTwins puts the script first that an object keeps if there are several: the one that holds its newest version,
 // else the one that this was read from.
-func (o *Objects) sortTwins(ctx context.Context, object id.Object, paths []string) []string {
+func (o *Manager) sortTwins(ctx context.Context, object id.Object, paths []string) []string {
 	if len(paths) < 2 {
 		return paths
 	}
@@ -117,7 +116,7 @@ func together[T any](ctx context.Context, all []T, do func(context.Context, T) e
 }
 
 // inOrder puts modules behind those of them that they require.
-func (o *Objects) inOrder(paths []string) (sorted []string) {
+func (o *Manager) inOrder(paths []string) (sorted []string) {
 	if len(paths) < 2 {
 		return paths
 	}
@@ -149,7 +148,7 @@ func (o *Objects) inOrder(paths []string) (sorted []string) {
 }
 
 // changed brings an object in line with its file as that is now, after the texts that it embeds from lib/.
-func (o *Objects) changed(ctx context.Context, path string) {
+func (o *Manager) changed(ctx context.Context, path string) {
 	if lacking := o.changedWith(ctx, path, false); len(lacking) > 0 {
 		o.takeTexts(ctx, lacking)
 		o.changedWith(ctx, path, true)
@@ -158,7 +157,7 @@ func (o *Objects) changed(ctx context.Context, path string) {
 
 // changedWith is changed. Unless all texts that the file embeds have been looked at, it gives those that are to be, and does
 // nothing: whoever changes a module must hold no lock.
-func (o *Objects) changedWith(ctx context.Context, path string, all bool) (lacking []string) {
+func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacking []string) {
 	object, module, _ := scriptdir.Name(path)
 	at := place{object, module, path}
 	defer o.lock(at)()
@@ -190,7 +189,7 @@ func (o *Objects) changedWith(ctx context.Context, path string, all bool) (lacki
 }
 
 // bring brings an object in line with what was read of its file, or with an error.
-func (o *Objects) bring(ctx context.Context, at place, file scriptdir.Script, unread error, info storage.ObjectInfo) error {
+func (o *Manager) bring(ctx context.Context, at place, file scriptdir.Script, unread error, info storage.ObjectInfo) error {
 	_, unknown := o.Look(at.object)
 	switch {
 	case unread == nil:
@@ -212,17 +211,17 @@ func (o *Objects) bring(ctx context.Context, at place, file scriptdir.Script, un
 
 // withhold notes why an object is not in line with its file. The newest version that is stored serves if
 // it can; else the object is listed, and answers that it is out of service.
-func (o *Objects) withhold(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo, why error) {
+func (o *Manager) withhold(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo, why error) {
 	serving, err := o.keep(ctx, at, nil, info, why)
 	if err != nil {
 		o.serveError(at, nil, info, why)
 	}
-	o.trouble(ctx, at, model.Trouble{Kind: model.Pending, File: at.path, Message: why.Error(), Hash: file.Hash, Serving: serving})
+	o.trouble(ctx, at, Trouble{Kind: Pending, File: at.path, Message: why.Error(), Hash: file.Hash, Serving: serving})
 }
 
 // claim gives an object to the script of a path, unless there is the one that it has. If that goes,
 // another one that waited has its turn.
-func (o *Objects) claim(at place, there bool) bool {
+func (o *Manager) claim(at place, there bool) bool {
 	owner := o.PathOf(at.object)
 	if owner != "" && owner != at.path && (!there || o.Folder.Has(owner)) {
 		if there {

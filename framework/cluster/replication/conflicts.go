@@ -7,30 +7,29 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/cluster"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // LocalConflicts returns the unresolved conflicts that this station has stored.
-func (c *Replicator) LocalConflicts() (all []model.Aside) {
+func (c *Replicator) LocalConflicts() (all []Aside) {
 	for _, b := range c.inventory().Conflicts {
 		all = append(all, b.conflict(c.Station))
 	}
 	return all
 }
 
-func (b Branch) conflict(at id.Station) model.Aside {
-	return model.Aside{ID: b.Name(), Object: b.Object, From: b.Station, At: at}
+func (b Branch) conflict(at id.Station) Aside {
+	return Aside{ID: b.Name(), Object: b.Object, From: b.Station, At: at}
 }
 
 // Conflicts returns the unresolved conflicts of the cluster, sorted by ID. It consults the active stations, because this one may
 // be behind. c is nil on a station that is not in a cluster.
-func (c *Replicator) Conflicts(ctx context.Context) (all []model.Aside) {
+func (c *Replicator) Conflicts(ctx context.Context) (all []Aside) {
 	for b, at := range c.unresolved(ctx) {
 		all = append(all, b.conflict(at))
 	}
-	slices.SortFunc(all, func(a, b model.Aside) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(all, func(a, b Aside) int { return strings.Compare(a.ID, b.ID) })
 	return all
 }
 
@@ -72,17 +71,17 @@ func noSuchConflict(name string) error {
 }
 
 // Conflict returns the changes of a conflict. Errors: errs.NotFound; errs.Corrupt.
-func (c *Replicator) Conflict(ctx context.Context, name string) (model.AsideChange, error) {
+func (c *Replicator) Conflict(ctx context.Context, name string) (AsideChange, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
-		return model.AsideChange{}, err
+		return AsideChange{}, err
 	}
 	var content Content
 	err = c.withConflict(ctx, b, at, func() (err error) {
 		content, err = c.readSaved(b, conflictFile, nil)
 		return err
 	})
-	return model.AsideChange{Aside: b.conflict(at), State: content.State, Files: content.Files}, err
+	return AsideChange{Aside: b.conflict(at), State: content.State, Files: content.Files}, err
 }
 
 // withConflict calls use with the object's branch lock held, once this station has stored the conflict.
@@ -106,10 +105,10 @@ func (c *Replicator) withConflict(ctx context.Context, b Branch, from id.Station
 
 // ApplyConflict has the object's home write the keys and files of a conflict over the current ones, and resolves the conflict.
 // Errors: errs.NotFound; errs.Corrupt; and those of a change of the object.
-func (c *Replicator) ApplyConflict(ctx context.Context, name string) (model.Aside, error) {
+func (c *Replicator) ApplyConflict(ctx context.Context, name string) (Aside, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
-		return model.Aside{}, err
+		return Aside{}, err
 	}
 	l, known := c.Registry.Ownership(b.Object)
 	switch {
@@ -146,14 +145,14 @@ func (c *Replicator) applyConflict(ctx context.Context, _ id.Station, r applyReq
 }
 
 // DiscardConflict resolves a conflict without applying it. Errors: errs.NotFound.
-func (c *Replicator) DiscardConflict(ctx context.Context, name string) (model.Aside, error) {
+func (c *Replicator) DiscardConflict(ctx context.Context, name string) (Aside, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
-		return model.Aside{}, err
+		return Aside{}, err
 	}
 	err = c.resolve(ctx, b)
 	if err != nil {
-		return model.Aside{}, err
+		return Aside{}, err
 	}
 	c.Log.Info("a conflict was discarded", "conflict", name, "object", b.Object)
 	c.announceResolved(ctx, b)

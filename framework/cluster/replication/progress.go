@@ -4,13 +4,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
 // SyncProgress says how far this station's copies are with what the others had when it joined, or was started again.
-func (c *Replicator) SyncProgress() model.Copying {
+func (c *Replicator) SyncProgress() Copying {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.syncProgress

@@ -19,7 +19,6 @@ import (
 	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/sdk/errs"
@@ -110,7 +109,7 @@ type Replicator struct {
 	yieldBatches map[id.Station]*batch[uint64, map[id.Object]lineage.CommitID]
 	unreachable  map[id.Station]time.Time // when stations that are not active were asked in vain last, see ask
 	heard        map[id.Station]bool      // active stations that have told the positions of all their objects
-	syncProgress model.Copying
+	syncProgress Copying
 
 	compared bool // all active stations have been heard since the start
 }

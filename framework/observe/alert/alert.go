@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage/folder"
@@ -35,7 +35,7 @@ type Options struct {
 	Outgoing outgoing.Settings // with which mails are sent
 	File     string            // keeps what was told while the station is off
 	// Look says whether all is well, and what the other stations know that have alerts and answer.
-	Look func(ctx context.Context) (model.Summary, map[id.Station]Memory)
+	Look func(ctx context.Context) (health.Summary, map[id.Station]Memory)
 	Log  *slog.Logger
 }
 

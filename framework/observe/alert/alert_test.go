@@ -20,7 +20,6 @@ import (
 
 	"github.com/emersion/go-smtp"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/id"
@@ -116,7 +115,7 @@ type world struct {
 	stops map[id.Station]func()
 
 	mu      sync.Mutex
-	bad     []model.Reason
+	bad     []health.Reason
 	running map[id.Station]*Alerts
 	cut     bool // the stations do not reach each other
 }
@@ -139,7 +138,7 @@ func (w *world) start(station id.Station) {
 	a := New(Options{
 		Station: station, To: w.to, Outgoing: outgoing.Settings{SMTP: w.in.smtp, MailFrom: "station@example.com"},
 		File: filepath.Join(w.dir, string(station)), Log: slog.New(slog.NewTextHandler(&w.log, nil)),
-		Look: func(context.Context) (model.Summary, map[id.Station]Memory) {
+		Look: func(context.Context) (health.Summary, map[id.Station]Memory) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			others := map[id.Station]Memory{}
@@ -172,7 +171,7 @@ func (w *world) pass(d time.Duration, failing ...id.Object) {
 	w.mu.Lock()
 	w.bad = nil
 	for _, object := range failing {
-		w.bad = append(w.bad, model.Reason{Kind: model.ReasonErrors, Grade: model.Bad, Object: object, Station: "s1", Problem: "Look at " + string(object) + "."})
+		w.bad = append(w.bad, health.Reason{Kind: health.ReasonErrors, Grade: health.Bad, Object: object, Station: "s1", Problem: "Look at " + string(object) + "."})
 	}
 	w.mu.Unlock()
 	time.Sleep(d)

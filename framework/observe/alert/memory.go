@@ -6,7 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/health"
 )
 
@@ -38,18 +37,18 @@ type message struct {
 	about       []string // keys of Memory.Troubles; none if all is well again
 }
 
-func keyOf(r *model.Reason) string { return string(r.Kind) + " " + health.Subject(r) }
+func keyOf(r *health.Reason) string { return string(r.Kind) + " " + health.Subject(r) }
 
 // judge gives what is known at a time when all is like that, and what people should hear, if anything.
-func (m Memory) judge(now time.Time, s *model.Summary) (next Memory, news *message) {
+func (m Memory) judge(now time.Time, s *health.Summary) (next Memory, news *message) {
 	next = Memory{Judged: now, Alarmed: m.Alarmed, Troubles: map[string]trouble{}}
 	if !now.After(m.Judged) { // a station whose clock is ahead has looked before
 		next.Judged = m.Judged.Add(time.Nanosecond)
 	}
 	blind := now.Sub(m.Judged) > takeover // nobody has looked for a while, so that nothing is known to have lasted
-	var fresh, rest []model.Reason
+	var fresh, rest []health.Reason
 	for _, r := range s.Reasons {
-		if r.Grade != model.Bad {
+		if r.Grade != health.Bad {
 			rest = append(rest, r)
 			continue
 		}
@@ -113,7 +112,7 @@ func (m Memory) toldSame(other Memory) bool {
 }
 
 // toldOf reports whether people have heard of something of that kind that is not over.
-func (m Memory) toldOf(kind model.ReasonKind) bool {
+func (m Memory) toldOf(kind health.ReasonKind) bool {
 	for key, t := range m.Troubles {
 		if t.Told && strings.HasPrefix(key, string(kind)+" ") {
 			return true
@@ -135,7 +134,7 @@ func (m Memory) told() map[string]bool {
 // mostListed is how many reasons a message has.
 const mostListed = 10
 
-func list(reasons []model.Reason, others int) string {
+func list(reasons []health.Reason, others int) string {
 	var b strings.Builder
 	for i := range reasons[:min(len(reasons), mostListed)] {
 		fmt.Fprintf(&b, "- %s\n", reasons[i].Text())

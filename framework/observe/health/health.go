@@ -5,14 +5,13 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
 // Of says whether a station has what it needs, from how its plugins are. That the storage takes changes
 // is what it says itself: it knows of a full disk from its own work. registry is the health of the cluster.
-func Of(list []pluginhost.Status, registry plugin.Health) model.Health {
+func Of(list []pluginhost.Status, registry plugin.Health) Health {
 	var plugins, store []string
 	for i := range list {
 		p := &list[i]
@@ -28,10 +27,10 @@ func Of(list []pluginhost.Status, registry plugin.Health) model.Health {
 			store = append(store, "It takes no changes while its plugin is "+state(p)+".")
 		}
 	}
-	health := model.Health{Checks: []model.Check{
-		{Name: model.CheckPlugins, Problem: strings.Join(plugins, " ")},
-		{Name: model.CheckStorage, Problem: strings.Join(store, " ")},
-		{Name: model.CheckRegistry, Minor: true}, // or a load balancer would drop all stations when their leader dies
+	health := Health{Checks: []Check{
+		{Name: CheckPlugins, Problem: strings.Join(plugins, " ")},
+		{Name: CheckStorage, Problem: strings.Join(store, " ")},
+		{Name: CheckRegistry, Minor: true}, // or a load balancer would drop all stations when their leader dies
 	}}
 	if !registry.OK {
 		health.Checks[2].Problem = Ended(registry.Problem)

@@ -4,7 +4,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/plugin"
 )
@@ -37,8 +36,8 @@ func TestHealthSaysWhatIsMissing(t *testing.T) {
 		if len(h.Checks) != 3 {
 			t.Fatalf("%s: %d checks", name, len(h.Checks))
 		}
-		for i, part := range []string{model.CheckPlugins, model.CheckStorage, model.CheckRegistry} {
-			if h.Checks[i] != (model.Check{Name: part, Problem: c.want[i], Minor: part == model.CheckRegistry}) {
+		for i, part := range []string{CheckPlugins, CheckStorage, CheckRegistry} {
+			if h.Checks[i] != (Check{Name: part, Problem: c.want[i], Minor: part == CheckRegistry}) {
 				t.Errorf("%s: %+v, want %s: %q", name, h.Checks[i], part, c.want[i])
 			}
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/shirou/gopsutil/v4/mem"
 	"github.com/shirou/gopsutil/v4/process"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/errs"
 )
@@ -122,13 +121,13 @@ func (m *Machine) own(ctx context.Context) (seconds float64) {
 	return seconds
 }
 
-// Disk says how much room there is on the disk of a folder, for those who are not root.
-func Disk(ctx context.Context, folder string) (model.Disk, error) {
+// MeasureDisk says how much room there is on the disk of a folder, for those who are not root.
+func MeasureDisk(ctx context.Context, folder string) (Disk, error) {
 	u, err := disk.UsageWithContext(ctx, folder)
 	if err != nil {
-		return model.Disk{}, errs.Wrap(errs.Unavailable, "health.Disk", err, "The system does not say how much room there is in %s.", folder)
+		return Disk{}, errs.Wrap(errs.Unavailable, "health.Disk", err, "The system does not say how much room there is in %s.", folder)
 	}
-	return model.Disk{Free: u.Free, Total: u.Total}, nil
+	return Disk{Free: u.Free, Total: u.Total}, nil
 }
 
 // percent keeps a tenth, within 0 and 100.

@@ -4,22 +4,21 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // Reasons says what a station lacks.
-func Reasons(h model.Health) (all []model.Reason) {
-	kinds := map[string]model.ReasonKind{
-		model.CheckPlugins: model.ReasonPlugin, model.CheckStorage: model.ReasonPlugin, model.CheckRegistry: model.ReasonCluster, model.CheckCopies: model.ReasonCopies,
+func Reasons(h Health) (all []Reason) {
+	kinds := map[string]ReasonKind{
+		CheckPlugins: ReasonPlugin, CheckStorage: ReasonPlugin, CheckRegistry: ReasonCluster, CheckCopies: ReasonCopies,
 	}
 	for _, c := range h.Checks {
-		if c.Problem == "" || c.Name == model.CheckStorage { // its plugin is not well then
+		if c.Problem == "" || c.Name == CheckStorage { // its plugin is not well then
 			continue
 		}
-		r := model.Reason{Kind: kinds[c.Name], Grade: model.Bad, Problem: c.Problem}
-		if c.Minor || c.Name == model.CheckCopies {
-			r.Grade = model.Warning
+		r := Reason{Kind: kinds[c.Name], Grade: Bad, Problem: c.Problem}
+		if c.Minor || c.Name == CheckCopies {
+			r.Grade = Warning
 		}
 		all = append(all, r)
 	}
@@ -33,32 +32,32 @@ const (
 )
 
 // DiskReasons says whether the disk of the data folder is almost full. err is why nobody knows.
-func DiskReasons(d model.Disk, err error) []model.Reason {
-	r := model.Reason{Kind: model.ReasonDisk, Grade: model.Warning}
+func DiskReasons(d Disk, err error) []Reason {
+	r := Reason{Kind: ReasonDisk, Grade: Warning}
 	switch {
 	case err != nil:
 		r.Problem = err.Error()
-		return []model.Reason{r}
+		return []Reason{r}
 	case d.Free >= lowBytes || d.Free >= d.Total/lowPart:
 		return nil
 	case d.Free < veryLowBytes && d.Free < d.Total/veryLowPart:
-		r.Grade = model.Bad
+		r.Grade = Bad
 	}
 	r.Problem = fmt.Sprintf("The disk of the data folder has %d MiB left, of %d. If it is full, the station saves nothing and calls fail. Make room: "+
 		"\"station ls -l\" says what objects take, and log_retention removes old log entries.", d.Free>>20, d.Total>>20)
-	return []model.Reason{r}
+	return []Reason{r}
 }
 
 // busyTime is how long the processors must be busy until people hear of it.
 const busyTime = time.Minute
 
 // BusyReasons says whether the processors of the machine are busy for long. since is zero if they are not busy.
-func BusyReasons(since time.Time) []model.Reason {
+func BusyReasons(since time.Time) []Reason {
 	if since.IsZero() || time.Since(since) < busyTime {
 		return nil
 	}
-	return []model.Reason{{
-		Kind: model.ReasonProcessors, Grade: model.Warning, Since: since,
+	return []Reason{{
+		Kind: ReasonProcessors, Grade: Warning, Since: since,
 		Problem: fmt.Sprintf("The processors of the machine have been busy for %s, so calls take longer.", Duration(time.Since(since))),
 		Advice:  `"station top --sort busy" says which objects are called most.`,
 	}}
@@ -80,13 +79,13 @@ func Duration(d time.Duration) string {
 }
 
 // EarlierReason says when calls of an object failed that does not fail now.
-func EarlierReason(object id.Object, count uint64, first, last, now time.Time) model.Reason {
+func EarlierReason(object id.Object, count uint64, first, last, now time.Time) Reason {
 	failed := fmt.Sprintf("A call or job of %s failed", object)
 	if count > 1 {
 		failed = fmt.Sprintf("%d calls and jobs of %s failed", count, object)
 	}
-	return model.Reason{
-		Kind: model.ReasonEarlier, Grade: model.Warning, Object: object, Since: first, Weight: count,
+	return Reason{
+		Kind: ReasonEarlier, Grade: Warning, Object: object, Since: first, Weight: count,
 		Problem: fmt.Sprintf("%s %s.", failed, span(count, first, last, now)), Advice: ErrorsAdvice(object),
 	}
 }
@@ -97,13 +96,13 @@ func ErrorsAdvice(object id.Object) string {
 }
 
 // MailReason says when the station refused mails of an object, and why the last one.
-func MailReason(object id.Object, count uint64, first, last, now time.Time, why string) model.Reason {
+func MailReason(object id.Object, count uint64, first, last, now time.Time, why string) Reason {
 	failed := fmt.Sprintf("A mail of %s was not sent", object)
 	if count > 1 {
 		failed = fmt.Sprintf("%d mails of %s were not sent", count, object)
 	}
-	return model.Reason{
-		Kind: model.ReasonMails, Grade: model.Warning, Object: object, Since: first, Weight: count,
+	return Reason{
+		Kind: ReasonMails, Grade: Warning, Object: object, Since: first, Weight: count,
 		Problem: fmt.Sprintf("%s %s: %s", failed, span(count, first, last, now), Ended(why)),
 	}
 }

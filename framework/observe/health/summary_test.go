@@ -6,40 +6,39 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // TestSentence: the sentence begins with what is worst, and counts what is the same.
 func TestSentence(t *testing.T) {
-	about := func(kind model.ReasonKind, grade model.Grade, object id.Object, station id.Station) model.Reason {
-		return model.Reason{Kind: kind, Grade: grade, Object: object, Station: station}
+	about := func(kind ReasonKind, grade Grade, object id.Object, station id.Station) Reason {
+		return Reason{Kind: kind, Grade: grade, Object: object, Station: station}
 	}
-	shop, news := about(model.ReasonErrors, model.Bad, "shop", "s1"), about(model.ReasonErrors, model.Warning, "news", "s1")
-	disk, gone := about(model.ReasonDisk, model.Warning, "", "s1"), about(model.ReasonStation, model.Bad, "", "s2")
+	shop, news := about(ReasonErrors, Bad, "shop", "s1"), about(ReasonErrors, Warning, "news", "s1")
+	disk, gone := about(ReasonDisk, Warning, "", "s1"), about(ReasonStation, Bad, "", "s2")
 	for _, c := range []struct {
-		reasons []model.Reason
-		grade   model.Grade
+		reasons []Reason
+		grade   Grade
 		want    string
 	}{
-		{nil, model.Well, "All is well."},
-		{[]model.Reason{disk}, model.Warning, "The disk of s1 is almost full."},
-		{[]model.Reason{disk, news, gone, shop}, model.Bad, "The station s2 does not answer, 2 objects have errors and the disk of s1 is almost full."},
-		{[]model.Reason{shop, about(model.ReasonErrors, model.Warning, "shop", "s2")}, model.Bad, "The object shop has errors."}, // it has moved
-		{[]model.Reason{about(model.ReasonEarlier, model.Warning, "news", "s2"), news}, model.Warning, "The object news has errors."},
+		{nil, Well, "All is well."},
+		{[]Reason{disk}, Warning, "The disk of s1 is almost full."},
+		{[]Reason{disk, news, gone, shop}, Bad, "The station s2 does not answer, 2 objects have errors and the disk of s1 is almost full."},
+		{[]Reason{shop, about(ReasonErrors, Warning, "shop", "s2")}, Bad, "The object shop has errors."}, // it has moved
+		{[]Reason{about(ReasonEarlier, Warning, "news", "s2"), news}, Warning, "The object news has errors."},
 		{
-			[]model.Reason{disk, shop, gone, about(model.ReasonJobs, model.Bad, "shop", "s1")}, model.Bad,
+			[]Reason{disk, shop, gone, about(ReasonJobs, Bad, "shop", "s1")}, Bad,
 			"The station s2 does not answer, the object shop has errors, a job of shop has failed for good and more is wrong.",
 		},
-		{[]model.Reason{about("new", model.Warning, "", "s3")}, model.Warning, "There is a problem with s3."},
+		{[]Reason{about("new", Warning, "", "s3")}, Warning, "There is a problem with s3."},
 	} {
 		if s := Summarize(c.reasons); s.Sentence != c.want || s.Grade != c.grade {
 			t.Errorf("%s: %s\nwant %s: %s", s.Grade, s.Sentence, c.grade, c.want)
 		}
 	}
-	many := make([]model.Reason, mostReasons+7)
+	many := make([]Reason, mostReasons+7)
 	for i := range many {
-		many[i] = about(model.ReasonErrors, model.Bad, id.Object(strings.Repeat("o", i+1)), "s1")
+		many[i] = about(ReasonErrors, Bad, id.Object(strings.Repeat("o", i+1)), "s1")
 		many[i].Weight = uint64(i)
 	}
 	if s := Summarize(many); len(s.Reasons) != mostReasons || s.Others != 7 || s.Reasons[0].Weight != mostReasons+6 || s.Sentence != "107 objects have errors." {
@@ -51,20 +50,20 @@ func TestSentence(t *testing.T) {
 func TestDiskReasons(t *testing.T) {
 	for _, c := range []struct {
 		free, total uint64 // MiB
-		want        model.Grade
+		want        Grade
 	}{
-		{500, 1000, ""}, {99, 1000, model.Warning}, {49, 1000, model.Bad}, {0, 4, model.Bad},
-		{30 << 10, 4 << 20, ""}, {10 << 10, 4 << 20, model.Warning}, {1 << 10, 4 << 20, model.Bad},
+		{500, 1000, ""}, {99, 1000, Warning}, {49, 1000, Bad}, {0, 4, Bad},
+		{30 << 10, 4 << 20, ""}, {10 << 10, 4 << 20, Warning}, {1 << 10, 4 << 20, Bad},
 	} {
-		grade := model.Grade("")
-		for _, r := range DiskReasons(model.Disk{Free: c.free << 20, Total: c.total << 20}, nil) {
+		grade := Grade("")
+		for _, r := range DiskReasons(Disk{Free: c.free << 20, Total: c.total << 20}, nil) {
 			grade = r.Grade
 		}
 		if grade != c.want {
 			t.Errorf("%d of %d MiB are free: %q, want %q", c.free, c.total, grade, c.want)
 		}
 	}
-	if r := DiskReasons(model.Disk{}, errors.New("no such disk")); len(r) != 1 || r[0].Problem != "no such disk" {
+	if r := DiskReasons(Disk{}, errors.New("no such disk")); len(r) != 1 || r[0].Problem != "no such disk" {
 		t.Errorf("a disk that nobody knows: %+v", r)
 	}
 }
@@ -82,7 +81,7 @@ func TestEarlier(t *testing.T) {
 		{9, 96 * time.Hour, 23 * time.Hour, "9 calls and jobs of shop failed since 20 December at 08:00, the last one yesterday at 09:00 UTC."},
 	} {
 		r := EarlierReason("shop", c.count, now.Add(-c.first), now.Add(-c.last), now)
-		if r.Text() != c.want+` "station logs shop --level error" says why.` || r.Grade != model.Warning {
+		if r.Text() != c.want+` "station logs shop --level error" says why.` || r.Grade != Warning {
 			t.Errorf("%s: %s\nwant %s", r.Grade, r.Problem, c.want)
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"math"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -32,16 +31,16 @@ func micro(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }
 //
 // If the clock was put back, pages that begin with the newest entry may leave out entries of the
 // hours that came twice; those that begin with the oldest leave out none.
-func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (model.EntriesPage, error) {
+func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (Page, error) {
 	if err := storage.CheckLogs(&q); err != nil {
-		return model.EntriesPage{}, err
+		return Page{}, err
 	}
 	logs := storage.LogsQuery{Since: q.Since, Until: q.Until, Oldest: q.Oldest, Limit: 1}
 	var from place
 	if q.Cursor != "" {
 		var err error
 		if from, err = parsePlace(q.Cursor); err != nil {
-			return model.EntriesPage{}, err
+			return Page{}, err
 		}
 		if q.Oldest {
 			logs.Since = time.UnixMicro(int64(from.micro))
@@ -51,7 +50,7 @@ func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (model.EntriesPag
 	}
 	leave, err := r.enter(ctx)
 	if err != nil {
-		return model.EntriesPage{}, err
+		return Page{}, err
 	}
 	defer leave()
 	m := &merge{store: r.store, most: q.Limit}
@@ -59,7 +58,7 @@ func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (model.EntriesPag
 		m.turn = math.MaxUint64
 	}
 	if err := m.open(ctx, r.objects.Logged(), logs); err != nil {
-		return model.EntriesPage{}, err
+		return Page{}, err
 	}
 	return m.page(ctx, &q, from)
 }

@@ -5,7 +5,6 @@ package logs
 import (
 	"context"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -38,20 +37,20 @@ func New(store Store, objects Catalogue) *Reader {
 }
 
 // Logs reads a page of an object's log, or of the logs of all objects and modules where the query names none.
-func (r *Reader) Logs(ctx context.Context, q storage.LogsQuery) (model.EntriesPage, error) {
+func (r *Reader) Logs(ctx context.Context, q storage.LogsQuery) (Page, error) {
 	if q.Object == "" {
 		return r.all(ctx, q)
 	}
 	if err := r.objects.HasLog(q.Object); err != nil {
-		return model.EntriesPage{}, err
+		return Page{}, err
 	}
 	p, err := r.store.Logs(ctx, q)
-	return model.EntriesPage{Entries: entries(p.Entries), Next: p.Next, Scanned: p.Scanned}, err
+	return Page{Entries: entries(p.Entries), Next: p.Next, Scanned: p.Scanned}, err
 }
 
 // entries gives those of one log, which need not name its object.
-func entries(list []storage.Entry) []model.LogEntry {
-	all := make([]model.LogEntry, len(list))
+func entries(list []storage.Entry) []Entry {
+	all := make([]Entry, len(list))
 	for i, e := range list {
 		all[i].Entry = e
 	}

@@ -8,7 +8,6 @@ import (
 	"github.com/tidwall/btree"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -90,10 +89,10 @@ func (m *merge) put(l *oneLog) {
 }
 
 // take gives the next entry; ok is false if it had to be read first.
-func (m *merge) take(ctx context.Context) (e model.LogEntry, ok bool, err error) {
+func (m *merge) take(ctx context.Context) (e Entry, ok bool, err error) {
 	l, _ := m.logs.PopMin()
 	if ok = len(l.entries) > 0; ok {
-		e = model.LogEntry{Object: l.q.Object, Entry: l.entries[0]}
+		e = Entry{Object: l.q.Object, Entry: l.entries[0]}
 		if l.entries = l.entries[1:]; len(l.entries) > 0 {
 			m.put(l)
 		}
@@ -114,7 +113,7 @@ const (
 )
 
 // page gives entries behind a place that pass the filter of q. Next is empty if no others follow.
-func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from place) (page model.EntriesPage, err error) {
+func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from place) (page Page, err error) {
 	filter, began, size := storage.NewLogFilter(q), time.Now(), 0
 	at := place{micro: from.micro}
 	for {
@@ -129,7 +128,7 @@ func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from place) (pag
 		when := l.next ^ m.turn
 		e, ok, err := m.take(ctx)
 		if err != nil {
-			return model.EntriesPage{}, err
+			return Page{}, err
 		}
 		if !ok {
 			continue

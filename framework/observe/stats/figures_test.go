@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -66,7 +65,7 @@ func TestCounts(t *testing.T) {
 				want.Times[c.minute-first][2]++
 				if c.object == "o0" || c.object == "o1" {
 					if want.Objects[c.object] == nil {
-						want.Objects[c.object] = &stats.Sum{Minutes: make([]model.CallCount, len(want.Total.Minutes))}
+						want.Objects[c.object] = &stats.Sum{Minutes: make([]stats.CallCount, len(want.Total.Minutes))}
 					}
 					add(want.Objects[c.object], c)
 				}
@@ -92,10 +91,10 @@ func TestFirst(t *testing.T) {
 		count("slow", 1, 0, time.Second)
 	}
 	f.Count("idle", 1, false, time.Millisecond, at(59))
-	for by, want := range map[model.FiguresSort][]id.Object{
-		model.ByErrors: {"broken", "busy", "slow", "idle"},
-		model.ByBusy:   {"busy", "broken", "slow", "idle"},
-		model.BySlow:   {"slow", "busy", "broken", "idle"},
+	for by, want := range map[stats.Order][]id.Object{
+		stats.ByErrors: {"broken", "busy", "slow", "idle"},
+		stats.ByBusy:   {"busy", "broken", "slow", "idle"},
+		stats.BySlow:   {"slow", "busy", "broken", "idle"},
 	} {
 		for most := range 6 {
 			if got := f.First(hour(at(59)), by, most); !slices.Equal(got, want[:min(most, 4)]) {
@@ -119,7 +118,7 @@ func TestForget(t *testing.T) {
 		f.Forget(object)
 	}
 	s := f.Sums(hour(at(0)), []id.Object{"deleted7", "shop"})
-	if first := f.First(hour(at(0)), model.ByErrors, 10); !slices.Equal(first, []id.Object{"shop"}) || len(s.Objects) != 1 || s.Total.Errors != 500_000 || s.Objects["shop"].Calls != 500_000 {
+	if first := f.First(hour(at(0)), stats.ByErrors, 10); !slices.Equal(first, []id.Object{"shop"}) || len(s.Objects) != 1 || s.Total.Errors != 500_000 || s.Objects["shop"].Calls != 500_000 {
 		t.Errorf("the first are %v, and there are %+v", first, s.Total.CallCount)
 	}
 }
@@ -206,7 +205,7 @@ func TestLimit(t *testing.T) {
 			}
 		}
 		if objects == 100_000 {
-			if first := f.First(w, model.ByErrors, 10); len(first) != 10 || first[0] != names[77] {
+			if first := f.First(w, stats.ByErrors, 10); len(first) != 10 || first[0] != names[77] {
 				t.Errorf("most errors have %v", first)
 			}
 		}
@@ -241,7 +240,7 @@ func TestRace(t *testing.T) {
 			for i := range 2000 {
 				f.Count(id.Object(fmt.Sprint("o", i%50)), 1, i%2 == 0, time.Millisecond, at(0))
 				if i%100 == worker {
-					s := f.Sums(hour(at(0)), f.First(hour(at(0)), model.ByErrors, 100))
+					s := f.Sums(hour(at(0)), f.First(hour(at(0)), stats.ByErrors, 100))
 					for _, o := range s.Objects {
 						s.Total.Calls -= o.Calls
 					}
@@ -253,7 +252,7 @@ func TestRace(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if got := f.Sums(hour(at(0)), nil).Total.CallCount; got != (model.CallCount{Calls: 8000, Errors: 4000}) {
+	if got := f.Sums(hour(at(0)), nil).Total.CallCount; got != (stats.CallCount{Calls: 8000, Errors: 4000}) {
 		t.Errorf("counted %+v", got)
 	}
 }
@@ -266,7 +265,7 @@ func TestVersions(t *testing.T) {
 	}
 	f.Count("o", 2, true, 0, at(1))
 	w := hour(at(1))
-	for version, want := range []model.CallCount{{}, {Calls: 3, Errors: 3}, {Calls: 4, Errors: 1}} {
+	for version, want := range []stats.CallCount{{}, {Calls: 3, Errors: 3}, {Calls: 4, Errors: 1}} {
 		if got := f.OfVersion(w, "o", uint64(version)); got != want {
 			t.Errorf("version %d has %+v, want %+v", version, got, want)
 		}
@@ -307,7 +306,7 @@ func BenchmarkRead(b *testing.B) {
 	for i := range 160_000 {
 		f.Count(id.Object(fmt.Sprintf("shop_customers_%d", i%100_000)), 1, false, time.Duration(i), at(i/100_000))
 	}
-	for _, by := range []model.FiguresSort{model.ByErrors, model.BySlow} {
+	for _, by := range []stats.Order{stats.ByErrors, stats.BySlow} {
 		b.Run(string(by), func(b *testing.B) {
 			for b.Loop() {
 				f.Sums(hour(at(1)), f.First(hour(at(1)), by, 100))

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -25,11 +24,11 @@ func NewWindow(since, now time.Time) Window {
 
 // Sum has the calls of an object, or of all, in a Window.
 type Sum struct {
-	model.CallCount
-	Minutes   []model.CallCount `json:"minutes"`
-	Times     Times             `json:"times"`
-	LastError int64             `json:"last_error"` // in seconds since 1970; 0 without one
-	Queued    int               `json:"queued"`     // calls that wait now, which a Figures does not know
+	CallCount
+	Minutes   []CallCount `json:"minutes"`
+	Times     Times       `json:"times"`
+	LastError int64       `json:"last_error"` // in seconds since 1970; 0 without one
+	Queued    int         `json:"queued"`     // calls that wait now, which a Figures does not know
 }
 
 func (s *Sum) add(r *row) {
@@ -70,14 +69,14 @@ type named struct {
 }
 
 // compare gives less than 0 if a comes before b.
-func compare(by model.FiguresSort, a, b named) int {
+func compare(by Order, a, b named) int {
 	order := 0
 	switch by {
-	case model.ByErrors:
+	case ByErrors:
 		order = cmp.Compare(b.Errors, a.Errors)
-	case model.BySlow:
+	case BySlow:
 		order = cmp.Compare(b.Times.Quantile(0.95), a.Times.Quantile(0.95))
-	case model.ByBusy: // as all do that are equal otherwise
+	case ByBusy: // as all do that are equal otherwise
 	}
 	if order = cmp.Or(order, cmp.Compare(b.Calls, a.Calls)); order != 0 {
 		return order
@@ -86,7 +85,7 @@ func compare(by model.FiguresSort, a, b named) int {
 }
 
 // First gives the objects that come first, so many at most.
-func (f *Figures) First(w Window, by model.FiguresSort, most int) []id.Object {
+func (f *Figures) First(w Window, by Order, most int) []id.Object {
 	if most == 0 {
 		return nil
 	}
@@ -102,7 +101,7 @@ func (f *Figures) First(w Window, by model.FiguresSort, most int) []id.Object {
 }
 
 // addFirst adds the objects of a part to those that come first.
-func (p *part) addFirst(first []named, w Window, by model.FiguresSort, most int) []named {
+func (p *part) addFirst(first []named, w Window, by Order, most int) []named {
 	order := func(a, b named) int { return compare(by, a, b) }
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -146,7 +145,7 @@ type Sums struct {
 // NewSums gives Sums to which others can be added.
 func NewSums(w Window) *Sums {
 	n := w.Last - w.First + 1
-	return &Sums{Total: Sum{Minutes: make([]model.CallCount, n)}, Times: make([]Times, n), Objects: map[id.Object]*Sum{}, Full: w.First}
+	return &Sums{Total: Sum{Minutes: make([]CallCount, n)}, Times: make([]Times, n), Objects: map[id.Object]*Sum{}, Full: w.First}
 }
 
 // Sums gives the calls of all objects together, and of each of these.
@@ -165,7 +164,7 @@ func (f *Figures) Sums(w Window, objects []id.Object) *Sums {
 }
 
 // OfVersion gives the calls of one version of an object; none if they take too much memory.
-func (f *Figures) OfVersion(w Window, object id.Object, version uint64) model.CallCount {
+func (f *Figures) OfVersion(w Window, object id.Object, version uint64) CallCount {
 	p, s := f.part(object), Sum{}
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -199,7 +198,7 @@ func (p *part) addTo(s *Sums, w Window, objects []id.Object) {
 func (s *Sums) object(object id.Object) *Sum {
 	o := s.Objects[object]
 	if o == nil {
-		o = &Sum{Minutes: make([]model.CallCount, len(s.Total.Minutes))}
+		o = &Sum{Minutes: make([]CallCount, len(s.Total.Minutes))}
 		s.Objects[object] = o
 	}
 	return o
@@ -218,7 +217,7 @@ func (s *Sums) Merge(other *Sums) {
 }
 
 // Sorted gives the objects in their order.
-func (s *Sums) Sorted(by model.FiguresSort) []id.Object {
+func (s *Sums) Sorted(by Order) []id.Object {
 	return slices.SortedFunc(maps.Keys(s.Objects), func(a, b id.Object) int {
 		return compare(by, named{a, s.Objects[a]}, named{b, s.Objects[b]})
 	})

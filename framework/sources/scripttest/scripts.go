@@ -11,7 +11,6 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -153,13 +152,13 @@ func (f *folder) located(path string, line int, message, traceback string) Probl
 type Tested struct {
 	Path    string
 	Problem *Problem // why it does not load; its tests were not run then
-	Report  model.TestReport
+	Report  Report
 
 	folder *folder
 }
 
 // Failure gives what is wrong in a test that failed.
-func (t Tested) Failure(r model.TestResult) Problem {
+func (t Tested) Failure(r Result) Problem {
 	return t.folder.located(t.Path, r.Line, r.Reason, r.Traceback)
 }
 

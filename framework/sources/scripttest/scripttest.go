@@ -39,8 +39,8 @@ type Options struct {
 // gives the script, loaded anew. A deadline of ctx ends the test that is running, and those that follow fail without
 // being run. Errors: what load gives at first, errs.Source for too many tests, errs.Internal for a fault of the VM, and
 // ctx's, where it was cancelled.
-func Run(ctx context.Context, load func() (*luahost.VM, error), o Options) (model.TestReport, error) {
-	report := model.TestReport{Object: o.Object}
+func Run(ctx context.Context, load func() (*luahost.VM, error), o Options) (Report, error) {
+	report := Report{Object: o.Object}
 	names, err := list(load)
 	if err != nil {
 		return report, err
@@ -73,8 +73,8 @@ func list(load func() (*luahost.VM, error)) ([]string, error) {
 }
 
 // one runs one test. An error is none of the test.
-func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name string) (model.TestResult, error) {
-	result := model.TestResult{Name: name}
+func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name string) (Result, error) {
+	result := Result{Name: name}
 	if over(ctx) {
 		return result, failed(ctx, &result, notRun())
 	}
@@ -102,9 +102,9 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	case err != nil:
 		return result, failed(ctx, &result, err)
 	case skipped:
-		result.Outcome, result.Reason = model.TestSkipped, reason
+		result.Outcome, result.Reason = Skipped, reason
 	default:
-		result.Outcome = model.TestPassed
+		result.Outcome = Passed
 	}
 	return result, nil
 }
@@ -120,7 +120,7 @@ func notRun() *errs.Error {
 }
 
 // failed makes an error the outcome of a test, unless it is none of the test.
-func failed(ctx context.Context, result *model.TestResult, err error) error {
+func failed(ctx context.Context, result *Result, err error) error {
 	e := errs.From(err)
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return errs.Wrap(errs.Unavailable, "scripttest.Run", context.Cause(ctx), "The tests were stopped.")
@@ -128,7 +128,7 @@ func failed(ctx context.Context, result *model.TestResult, err error) error {
 	if e.Kind == errs.Internal {
 		return err
 	}
-	result.Outcome, result.Reason, result.Code = model.TestFailed, e.Text(), e.CodeOf()
+	result.Outcome, result.Reason, result.Code = Failed, e.Text(), e.CodeOf()
 	result.Line, result.Traceback = e.Line, e.Traceback
 	if e.Kind == errs.Refused {
 		result.Reason = fmt.Sprintf("fail(%d, %q): %s", e.HTTPStatus(), e.CodeOf(), e.Text())
@@ -138,7 +138,7 @@ func failed(ctx context.Context, result *model.TestResult, err error) error {
 
 // bound cuts a result to what there is room for in the report, and gives the
 // bytes that it takes of that. Of a log the end is kept: it tells most.
-func bound(r *model.TestResult, left int) int {
+func bound(r *Result, left int) int {
 	used := len(r.Reason) + len(r.Traceback)
 	if used > left {
 		r.Reason, r.Traceback = textutil.Clip(r.Reason, maxReason), ""

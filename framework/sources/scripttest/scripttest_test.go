@@ -14,7 +14,6 @@ import (
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scripttest"
 	"github.com/dbbasic/station/sdk/errs"
 )
@@ -34,7 +33,7 @@ func options() scripttest.Options {
 	return scripttest.Options{Object: "a", Station: "s1", Version: 3, Limits: kernel.DefaultLimits()}
 }
 
-func run(t *testing.T, source string, o scripttest.Options) model.TestReport {
+func run(t *testing.T, source string, o scripttest.Options) scripttest.Report {
 	t.Helper()
 	r, err := scripttest.Run(t.Context(), loader(t, source), o)
 	if err != nil {
@@ -44,7 +43,7 @@ func run(t *testing.T, source string, o scripttest.Options) model.TestReport {
 }
 
 // wantOutcomes checks "name outcome reason" of each test.
-func wantOutcomes(t *testing.T, r model.TestReport, want ...string) {
+func wantOutcomes(t *testing.T, r scripttest.Report, want ...string) {
 	t.Helper()
 	var got []string
 	for _, x := range r.Tests {
@@ -74,7 +73,7 @@ func TestTestsAreIsolated(t *testing.T) {
 			t.Errorf("%s logged %+v", x.Name, x.Log)
 		}
 	}
-	if r.Object != "a" || r.Count(model.TestPassed) != 2 || r.Count(model.TestFailed) != 1 || r.Count(model.TestSkipped) != 0 {
+	if r.Object != "a" || r.Count(scripttest.Passed) != 2 || r.Count(scripttest.Failed) != 1 || r.Count(scripttest.Skipped) != 0 {
 		t.Errorf("the report counts wrongly: %+v", r)
 	}
 }
@@ -120,7 +119,7 @@ func TestDeadlineOfARun(t *testing.T) {
 	defer cancel()
 	loads, load := 0, loader(t, `function test_a() log.info("began") while true do end end function test_b() end`)
 	r, err := scripttest.Run(ctx, func() (*luahost.VM, error) { loads++; return load() }, options())
-	if err != nil || len(r.Tests) != 2 || r.Tests[0].Code != "time_limit" || r.Tests[1].Code != "not_run" || r.Count(model.TestFailed) != 2 {
+	if err != nil || len(r.Tests) != 2 || r.Tests[0].Code != "time_limit" || r.Tests[1].Code != "not_run" || r.Count(scripttest.Failed) != 2 {
 		t.Errorf("%v, %+v", err, r)
 	}
 	if loads != 2 { // for the names, and for the first test
@@ -166,7 +165,7 @@ end`, options())
 		for _, e := range x.Log {
 			size += len(e.Message) + len(e.Fields)
 		}
-		if x.Outcome != model.TestFailed || !strings.HasPrefix(x.Reason, "yyyy") || len(x.Log)+x.Omitted != 20 {
+		if x.Outcome != scripttest.Failed || !strings.HasPrefix(x.Reason, "yyyy") || len(x.Log)+x.Omitted != 20 {
 			t.Fatalf("test %d is %s with a reason of %d bytes, %d entries and %d omitted", i, x.Outcome, len(x.Reason), len(x.Log), x.Omitted)
 		}
 		if last := len(x.Log) - 1; i < 5 && (last < 0 || string(x.Log[last].Fields) != `{"n":20}`) {

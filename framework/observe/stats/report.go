@@ -1,4 +1,4 @@
-package model
+package stats
 
 import (
 	"time"
@@ -6,46 +6,46 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// FiguresQuery asks how the calls of the last hour went.
-type FiguresQuery struct {
-	Sort   FiguresSort
+// Query asks how the calls of the last hour went.
+type Query struct {
+	Sort   Order
 	Limit  int       // objects that are listed
 	Since  time.Time // minutes that ended before do not count; zero for the whole hour
 	Object id.Object // lists this one alone; empty for the first ones in the order of Sort
 }
 
-// FiguresSort says which objects come first.
-type FiguresSort string
+// Order says which objects come first.
+type Order string
 
 // The orders.
 const (
-	ByErrors FiguresSort = "errors" // those with most errors, then those with most calls
-	BySlow   FiguresSort = "slow"   // those whose slowest calls took longest: the 95th percentile counts
-	ByBusy   FiguresSort = "busy"   // those with most calls
+	ByErrors Order = "errors" // those with most errors, then those with most calls
+	BySlow   Order = "slow"   // those whose slowest calls took longest: the 95th percentile counts
+	ByBusy   Order = "busy"   // those with most calls
 )
 
-// Figures says how the calls of all objects went, on all stations that answer. A job that has run is a call too.
-type Figures struct {
+// Report says how the calls of all objects went, on all stations that answer. A job that has run is a call too.
+type Report struct {
 	Since        time.Time // the beginning of the first minute
-	Total        Figure
+	Total        CallStats
 	P95          []time.Duration // of all calls, by the minute; 0 where there was none
-	Objects      []ObjectFigure
+	Objects      []ObjectStats
 	Others       CallCount    // the calls of objects that are not listed
 	ObjectsSince time.Time    // the figures of objects lack calls before this time, see package figures; zero if they have all
 	Silent       []id.Station // do not answer: their calls are missing
 }
 
-// Figure says how some calls went.
-type Figure struct {
+// CallStats says how some calls went.
+type CallStats struct {
 	CallCount
 	Median, P95 time.Duration // waiting included; about, see figures.Times
 	LastError   time.Time     // zero without one
-	Minutes     []CallCount   // from Figures.Since on; the last minute has not ended
+	Minutes     []CallCount   // from Report.Since on; the last minute has not ended
 }
 
-// ObjectFigure says how the calls of an object went.
-type ObjectFigure struct {
-	Figure
+// ObjectStats says how the calls of an object went.
+type ObjectStats struct {
+	CallStats
 	Object id.Object
 	Home   id.Station // empty if the object is deleted
 	Queued int        // calls that wait for it now

@@ -1,4 +1,4 @@
-package model
+package sources
 
 import (
 	"time"
@@ -55,12 +55,3 @@ const (
 	Pending  TroubleKind = "pending"  // it could not be stored, or its object not be read; that is tried again
 	Behind   TroubleKind = "behind"   // the file could not be replaced by the newest version
 )
-
-// Status says what an object does at this moment.
-type Status struct {
-	Running bool // a call of it, or a change, is in progress or waits for its turn
-	Queued  int  // calls and changes that wait for the one in progress
-	Warm    bool // its state is in memory
-	Twice   int  // calls since the start that ran twice, since the object had changed while they ran aside
-	Home    Home
-}

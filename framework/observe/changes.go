@@ -1,8 +1,10 @@
-package model
+package observe
 
 import (
 	"time"
 
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -23,15 +25,15 @@ type Changes struct {
 	Objects []ChangedObject
 	State   []ChangedKey
 	Files   []ChangedFile
-	Jobs    []id.Object // other jobs wait, or have failed
-	Entries []LogEntry  // of logs
+	Jobs    []id.Object  // other jobs wait, or have failed
+	Entries []logs.Entry // of logs
 }
 
 // ChangedObject is how an object is now.
 type ChangedObject struct {
-	Source            // without its Text
-	Home   id.Station // that runs it
-	Gone   bool       // it was deleted, or taken out of service
+	model.Source            // without its Text
+	Home         id.Station // that runs it
+	Gone         bool       // it was deleted, or taken out of service
 }
 
 // ChangedKey is a change of a key. One without a Value that is not Deleted has a long one.
