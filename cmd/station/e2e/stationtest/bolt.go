@@ -1,32 +1,12 @@
 package stationtest
 
 import (
-	"fmt"
-	"os/exec"
-	"path/filepath"
 	"strconv"
 	"sync"
 	"testing"
 )
 
-// exampleProgram builds a plugin of sdk/examples once.
-var exampleProgram = func(name string) func() (string, error) {
-	return sync.OnceValues(func() (string, error) {
-		path, err := Binary()
-		if err != nil {
-			return "", err
-		}
-		program := filepath.Join(filepath.Dir(path), name)
-		cmd := exec.Command("go", "build", "-o", program, "./"+name)
-		cmd.Dir = filepath.Join(Root, "sdk/examples")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return "", fmt.Errorf("go build: %w\n%s", err, out)
-		}
-		return program, nil
-	})
-}
-
-var boltProgram = exampleProgram("storage-bolt")
+var boltProgram = sync.OnceValues(func() (string, error) { return build("./sdk/examples/storage-bolt") })
 
 // BoltConfigText gives a configuration whose storage is the example on bbolt.
 func BoltConfigText() (string, error) {

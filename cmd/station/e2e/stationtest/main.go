@@ -10,9 +10,6 @@ import (
 	"testing"
 )
 
-// buildDir is the temporary directory of the binaries that this process has built, if any.
-var buildDir string
-
 // Helper runs fn and exits if the test binary was started with name as its first argument. Call it from TestMain, before Main.
 func Helper(name string, fn func() error) {
 	if len(os.Args) < 2 || os.Args[1] != name {
@@ -43,6 +40,11 @@ func Main(m *testing.M) {
 		if err := flag.Set("test.parallel", "6"); err != nil {
 			panic(err)
 		}
+	}
+	var err error
+	buildDir, err = os.MkdirTemp("", "station-test-")
+	if err != nil {
+		panic(err)
 	}
 	code := m.Run()
 	if err := os.RemoveAll(buildDir); err != nil {

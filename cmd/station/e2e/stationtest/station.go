@@ -54,22 +54,6 @@ var Root = func() string {
 	panic("stationtest: no go.mod above the working directory")
 }()
 
-// Binary builds the station once, as people build it, and gives its path.
-var Binary = sync.OnceValues(func() (string, error) {
-	dir, err := os.MkdirTemp("", "station-test-")
-	if err != nil {
-		return "", err
-	}
-	buildDir = dir
-	path := filepath.Join(dir, "station")
-	cmd := exec.Command("go", "build", "-o", path, "./cmd/station")
-	cmd.Dir = Root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("go build: %w\n%s", err, out)
-	}
-	return path, nil
-})
-
 // BundledScripts is a folder with the bundled scripts and nothing else: people who have tried
 // the station have more in that of the checkout. Nobody writes into it.
 var BundledScripts = sync.OnceValues(func() (string, error) {
