@@ -109,7 +109,7 @@ end)`})
 // opens opens a page of the app and gives its build, which is one of those.
 func opens(t *testing.T, ctx context.Context, address string, builds ...string) (build string) {
 	t.Helper()
-	do(t, ctx, chromedp.Navigate(address))
+	do(t, ctx, navigate(address))
 	var heading string
 	stationtest.Until(t, address+" shows its heading", func() bool {
 		var err error

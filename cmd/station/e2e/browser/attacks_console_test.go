@@ -9,7 +9,6 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
@@ -63,10 +62,7 @@ func TestConsoleOutOfReach(t *testing.T) {
 	for _, from := range hostilePages(s.URL, s.PublicURL, foreign.URL) {
 		t.Run(from.name, func(t *testing.T) {
 			page := newTab(t, o.ctx, chromedp.Evaluate[chromedp.Void](fmt.Sprintf("open(%q, '_blank', 'noopener')", from.address), byUser))
-			stationtest.Until(t, "the page is there", func() bool {
-				there, err := chromedp.Run(page, chromedp.Evaluate[bool]("location.protocol == 'http:' && document.readyState == 'complete'"))
-				return err == nil && there
-			})
+			awaitPage(t, page)
 			opened := newTab(t, page, chromedp.Evaluate[chromedp.Void](fmt.Sprintf("globalThis.w = open(%q, 'console'), undefined", s.URL+"/console/o/bank"), byUser))
 			shows(t, opened, "h1", "bank")
 			reached, err := chromedp.Run(page, chromedp.Evaluate[[]string](fmt.Sprintf(reachScript, s.URL+"/console/", mark), chromedp.EvalAwaitPromise, byUser))
@@ -87,6 +83,7 @@ func TestConsoleOutOfReach(t *testing.T) {
 		t.Helper()
 		o.open("o/evil")
 		page := o.presses("Open")
+		awaitPage(t, page)
 		shows(t, page, "title", "")
 		text, err := chromedp.Run(page, chromedp.Evaluate[string](script))
 		if err != nil {

@@ -99,7 +99,7 @@ func TestAttacksInBrowser(t *testing.T) {
 		passed.fetchAhead(t, ctx, from, map[string]string{"bank": bank, "object of bank": operator + "/objects/bank", "source of bank": operator + "/objects/bank?source=true", "console": operator + "/console/"})
 	}
 	for _, site := range []string{bank, shop, stationtest.SiteURL("shop", visitors)} {
-		do(t, ctx, chromedp.Navigate(strings.Replace(site, "http://", "http://ada:secret@", 1)+"?login=true"))
+		do(t, ctx, navigate(strings.Replace(site, "http://", "http://ada:secret@", 1)+"?login=true"))
 	}
 	t.Run("the site's own page", func(t *testing.T) { // which shows that the ways work
 		for _, p := range passed.sendAll(t, ctx, bank, map[string]string{"bank": bank}, "<p>the secret</p>") {
@@ -110,7 +110,7 @@ func TestAttacksInBrowser(t *testing.T) {
 	})
 
 	t.Run("an object that the console opens", func(t *testing.T) {
-		do(t, ctx, chromedp.Navigate(operator+"/console/"), chromedp.Evaluate[chromedp.Void]("location.assign('/console/open?object=trap')"))
+		do(t, ctx, navigate(operator+"/console/"), chromedp.Evaluate[chromedp.Void]("location.assign('/console/open?object=trap')"))
 		for _, p := range passed.await(t, "trap", "bank") {
 			if p.way == "trap" && p.status != http.StatusForbidden {
 				t.Errorf("an object leads to another one: the caller is %q, status %d", p.caller, p.status)
@@ -162,7 +162,7 @@ func TestFarAttacksInBrowser(t *testing.T) {
 	foreign := httptest.NewServer(http.HandlerFunc(foreignSite))
 	defer foreign.Close()
 
-	do(t, ctx, chromedp.Navigate(strings.Replace(shop, "http://", "http://ada:secret@", 1)+"?login=true"))
+	do(t, ctx, navigate(strings.Replace(shop, "http://", "http://ada:secret@", 1)+"?login=true"))
 	all, _ := passed.sendQuietly(t, ctx, strings.Replace(foreign.URL, "127.0.0.1", "evil.example", 1), map[string]string{"shop": shop}, "")
 	for _, p := range all {
 		if strings.Contains(p.caller, "cookie=real") || p.method == http.MethodPost && (p.caller != "roles= cookie= password=" || p.sets) {
@@ -193,8 +193,8 @@ func TestNeighbourInBrowser(t *testing.T) {
 	named := func(host string) string { return strings.Replace(proxy.URL, "127.0.0.1", host, 1) }
 
 	const plant = "document.cookie = `${name}=planted; domain=town.example; secure`"
-	do(t, ctx, chromedp.Navigate(named("evil.town.example")), chromedp.Evaluate[chromedp.Void]("for (const name of ['session', '__Host-session']) "+plant))
-	do(t, ctx, chromedp.Navigate(named("shop.town.example")))
+	do(t, ctx, navigate(named("evil.town.example")), chromedp.Evaluate[chromedp.Void]("for (const name of ['session', '__Host-session']) "+plant))
+	do(t, ctx, navigate(named("shop.town.example")))
 	planted, err := chromedp.Run(ctx, chromedp.Evaluate[string]("document.cookie"))
 	if err != nil || !strings.Contains(planted, "session=planted") {
 		t.Fatalf("the neighbour has planted %q, %v", planted, err)

@@ -17,7 +17,7 @@ func TestBackAfterLogout(t *testing.T) {
 	s, site, _ := stationtest.LaunchClub(t)
 	ctx := browser(t, chromedp.Flag("host-resolver-rules", "MAP *.example 127.0.0.1"))
 	for _, at := range []string{site, stationtest.SiteURL("club", s.PublicURL)} { // browsers treat only the second as a secure context
-		do(t, ctx, chromedp.Navigate(at+"/bills"),
+		do(t, ctx, navigate(at+"/bills"),
 			chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"),
 			chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
 		shows(t, ctx, "h1", "Notes of ada")
@@ -101,18 +101,18 @@ func TestMembersStayLoggedIn(t *testing.T) {
 	stationtest.AddMember(t, stationtest.LoopbackClient(), s, "members", "ada")
 
 	ctx := browser(t, profile)
-	do(t, ctx, chromedp.Navigate(public), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
+	do(t, ctx, navigate(public), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
 	shows(t, ctx, "h1", "Hello ada!")
 	if err := chromedp.Cancel(ctx); err != nil {
 		t.Fatal(err)
 	}
 	ctx = browser(t, profile)
-	do(t, ctx, chromedp.Navigate(public))
+	do(t, ctx, navigate(public))
 	shows(t, ctx, "h1", "Hello ada!")
 	do(t, ctx, chromedp.Click(chromedp.CSS("[action='/logout'] button")))
 	shows(t, ctx, "h1", "Log in")
 
-	do(t, ctx, chromedp.Navigate(public+"/?a=b&c"), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ADA"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
+	do(t, ctx, navigate(public+"/?a=b&c"), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ADA"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "correct horse\r"))
 	shows(t, ctx, "h1", "Hello ada!")
 	if at, err := chromedp.Run(ctx, chromedp.Location()); err != nil || at != public+"/?a=b&c" {
 		t.Errorf("the login leads to %s, %v", at, err)

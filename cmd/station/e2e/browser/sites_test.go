@@ -80,7 +80,7 @@ func TestVisitorInBrowser(t *testing.T) {
 	site, profile, downloads := stationtest.SiteURL("diary", s.PublicURL), chromedp.UserDataDir(t.TempDir()), t.TempDir()
 
 	ctx := browser(t, profile)
-	do(t, ctx, chromedp.Navigate(site), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "secret\r"))
+	do(t, ctx, navigate(site), chromedp.SendKeys(chromedp.CSS("[name=name]"), "ada"), chromedp.SendKeys(chromedp.CSS("[name=password]"), "secret\r"))
 	shows(t, ctx, "h1", "ada")
 	do(t, ctx, chromedp.SendKeys(chromedp.CSS("#text"), "Buy milk"), chromedp.Click(chromedp.CSS("#save")))
 	shows(t, ctx, "title", "1 entries")
@@ -93,7 +93,7 @@ func TestVisitorInBrowser(t *testing.T) {
 	}
 
 	ctx = browser(t, profile)
-	do(t, ctx, chromedp.Navigate(site))
+	do(t, ctx, navigate(site))
 	shows(t, ctx, "h1", "ada")
 	shows(t, ctx, "ul", "Buy milk")
 	s.Shutdown()
@@ -137,9 +137,9 @@ func TestOperatorInBrowser(t *testing.T) {
 	shows(t, ctx, "h1", "operator")
 	do(t, ctx, chromedp.Reload())
 	shows(t, ctx, "h1", "operator, known")
-	do(t, ctx, chromedp.Navigate("about:blank"), chromedp.Evaluate[chromedp.Void]("setTimeout(() => history.back())"))
+	do(t, ctx, navigate("about:blank"), chromedp.Evaluate[chromedp.Void]("setTimeout(() => history.back())"))
 	shows(t, ctx, "h1", "operator, known")
-	do(t, ctx, chromedp.Navigate("about:blank"), chromedp.Navigate(site))
+	do(t, ctx, navigate("about:blank"), navigate(site))
 	shows(t, ctx, "h1", "operator, known")
 	do(t, ctx, chromedp.SendKeys(chromedp.CSS("input"), "Call Bob\r"))
 	shows(t, ctx, "p", "Call Bob")
@@ -157,12 +157,12 @@ func TestOperatorInBrowser(t *testing.T) {
 	if err != nil || framed != "A map" {
 		t.Errorf("a frame of another site says %q, %v", framed, err)
 	}
-	do(t, ctx, chromedp.Navigate(other.URL), chromedp.Click(chromedp.CSS("a")))
+	do(t, ctx, navigate(other.URL), chromedp.Click(chromedp.CSS("a")))
 	shows(t, ctx, "h1", "visitor, known")
 
-	do(t, ctx, chromedp.Navigate(s.URL+"/objects/desk"))
+	do(t, ctx, navigate(s.URL+"/objects/desk"))
 	shows(t, ctx, "h1", "operator, known") // the browser was led to the website
-	do(t, ctx, chromedp.Navigate(s.URL+"/objects/desk@station1"))
+	do(t, ctx, navigate(s.URL+"/objects/desk@station1"))
 	shows(t, ctx, "h1", "operator")
 	conveniences(t, ctx)
 	s.Shutdown()

@@ -62,7 +62,7 @@ func (v visitor) in(t *testing.T) visitor {
 
 func (v visitor) open(url string) {
 	v.t.Helper()
-	do(v.t, v.ctx, chromedp.Navigate(url))
+	do(v.t, v.ctx, navigate(url))
 }
 
 // find presses Tab until a field, a button or a link of this name has the focus.

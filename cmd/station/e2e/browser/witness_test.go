@@ -110,7 +110,7 @@ func (a *witness) sendAll(t *testing.T, ctx context.Context, page string, target
 // sendQuietly is sendAll without the ways that leave the page, which it names.
 func (a *witness) sendQuietly(t *testing.T, ctx context.Context, page string, targets map[string]string, readable string) (passed []passage, leaving []string) {
 	t.Helper()
-	do(t, ctx, chromedp.Navigate(page))
+	do(t, ctx, navigate(page))
 	ways, err := chromedp.Run(ctx, chromedp.Evaluate[struct{ Stay, Leave []string }](waysScript))
 	if err != nil {
 		t.Fatal(err)
@@ -158,7 +158,7 @@ func (a *witness) fetchAhead(t *testing.T, ctx context.Context, page string, tar
 	if err != nil {
 		t.Fatal(err)
 	}
-	do(t, ctx, chromedp.Navigate(page), chromedp.Evaluate[chromedp.Void](fmt.Sprintf(
+	do(t, ctx, navigate(page), chromedp.Evaluate[chromedp.Void](fmt.Sprintf(
 		"document.head.append(Object.assign(document.createElement('script'), { type: 'speculationrules', textContent: %q }))", rules)))
 	for target := range targets {
 		for _, p := range a.await(t, way, target) {
@@ -183,19 +183,24 @@ func (a *witness) await(t *testing.T, way, target string) (passed []passage) {
 	return passed
 }
 
-// closeTabs closes those that pages have opened.
+// closeTabs closes all other tabs and waits until they are gone.
 func closeTabs(t *testing.T, ctx context.Context) {
 	t.Helper()
-	all, err := chromedp.Targets(ctx)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, tab := range all {
-		if tab.Type != "page" || tab.TargetID == chromedp.FromContext(ctx).Target.TargetID {
-			continue
+	stationtest.Until(t, "the other tabs are closed", func() bool {
+		all, err := chromedp.Targets(ctx)
+		if err != nil {
+			t.Fatal(err)
 		}
-		if _, err := chromedp.CallBrowser(ctx, target.CloseTarget, target.CloseTargetParams{TargetID: tab.TargetID}); err != nil {
-			t.Error(err)
+		open := 0
+		for _, tab := range all {
+			if tab.Type != "page" || tab.TargetID == chromedp.FromContext(ctx).Target.TargetID {
+				continue
+			}
+			open++
+			if _, err := chromedp.CallBrowser(ctx, target.CloseTarget, target.CloseTargetParams{TargetID: tab.TargetID}); err != nil {
+				t.Logf("closing a tab, which may have closed by itself: %v", err)
+			}
 		}
-	}
+		return open == 0
+	})
 }

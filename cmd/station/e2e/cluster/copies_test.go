@@ -191,7 +191,7 @@ func (k *callers) awaitLogged(t *testing.T) {
 		has, err = readContents(k.members, k.members.Members[0], k.object)
 		missing = 0
 		for _, a := range k.counted {
-			missing += stationtest.SingleShot(!has.calls[a.call])
+			missing += stationtest.BoolToInt(!has.calls[a.call])
 		}
 		return err == nil && missing == 0
 	})

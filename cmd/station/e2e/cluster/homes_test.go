@@ -84,7 +84,7 @@ func loseHome(t *testing.T, c *stationtest.Cluster) {
 	count := post(c, 0, object+"?call=last").Count - 1
 	late := 0
 	for _, a := range k.counted {
-		late += stationtest.SingleShot(a.at.After(read.Add(-lag)) && strings.Contains(a.body, home.ID))
+		late += stationtest.BoolToInt(a.at.After(read.Add(-lag)) && strings.Contains(a.body, home.ID))
 	}
 	stationtest.Within(t, "the time that other stations were behind", lag, time.Second)
 	t.Logf("%d calls were answered, of which %d were too late for the others to have them; %d counted", len(k.counted), late, count)

@@ -193,13 +193,14 @@ func (c *Cluster) AwaitAllVoting(t *testing.T) {
 	c.await(t, "all are active, and enough vote", func(rows []ClusterStation) bool {
 		vote, lead, active := 0, 0, 0
 		for _, r := range rows {
-			vote, lead, active = vote+SingleShot(r.Voter), lead+SingleShot(r.Leader), active+SingleShot(r.Active)
+			vote, lead, active = vote+BoolToInt(r.Voter), lead+BoolToInt(r.Leader), active+BoolToInt(r.Active)
 		}
 		return vote == voters && lead == 1 && active == len(c.Members)
 	})
 }
 
-func SingleShot(b bool) int {
+// BoolToInt returns 1 for true and 0 for false.
+func BoolToInt(b bool) int {
 	if b {
 		return 1
 	}

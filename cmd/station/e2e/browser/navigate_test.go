@@ -1,0 +1,68 @@
+package browser_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/chromedp/cdproto/cdp"
+	"github.com/chromedp/cdproto/page"
+	"github.com/chromedp/chromedp"
+
+	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
+)
+
+// navigate opens a URL and waits until the page has loaded.
+//
+// Use it instead of chromedp.Navigate, which follows the first navigation that it hears of. If the previous page still has a
+// navigation in flight, the new one cancels it, and chromedp.Navigate reports that as its own net::ERR_ABORTED.
+func navigate(url string) chromedp.Action[chromedp.Void] {
+	return chromedp.Func(func(ctx context.Context, tab *chromedp.Target) error {
+		result, err := cdp.Call(ctx, tab, page.Navigate, page.NavigateParams{URL: url})
+		for retries := 3; retries > 0 && err == nil && result.ErrorText == "net::ERR_ABORTED"; retries-- {
+			// The previous page started a navigation just after ours, and so canceled it.
+			result, err = cdp.Call(ctx, tab, page.Navigate, page.NavigateParams{URL: url})
+		}
+		if err != nil {
+			return fmt.Errorf("opening %s: %w", url, err)
+		}
+		if result.ErrorText != "" {
+			return fmt.Errorf("opening %s: %s", url, result.ErrorText)
+		}
+		if result.LoaderID == "" { // only the fragment changed
+			return nil
+		}
+		began := time.Now()
+		for !hasLoaded(ctx, tab, result.LoaderID) {
+			if ctx.Err() != nil || time.Since(began) > stationtest.Patience {
+				return fmt.Errorf("%s did not finish loading", url)
+			}
+			stationtest.Backoff(began)
+		}
+		return nil
+	})
+}
+
+// hasLoaded reports whether the tab shows the complete document of a navigation.
+func hasLoaded(ctx context.Context, tab *chromedp.Target, loader cdp.LoaderID) bool {
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a document that is being replaced may never respond
+	defer cancel()
+	tree, err := cdp.Call(ctx, tab, page.GetFrameTree, cdp.Empty{})
+	if err != nil || tree.FrameTree.Frame.LoaderID != loader {
+		return false
+	}
+	state, err := chromedp.Evaluate[string]("document.readyState")(ctx, tab)
+	return err == nil && state == "complete"
+}
+
+// awaitPage waits until a new tab, which starts at about:blank, has loaded its page.
+func awaitPage(t *testing.T, ctx context.Context) {
+	t.Helper()
+	stationtest.Until(t, "the new tab has loaded its page", func() bool {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second) // a document that is being replaced may never respond
+		defer cancel()
+		loaded, err := chromedp.Run(ctx, chromedp.Evaluate[bool]("location.protocol == 'http:' && document.readyState == 'complete'"))
+		return err == nil && loaded
+	})
+}
