@@ -86,7 +86,7 @@ func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (fie
 		return fields{"message", fmt.Sprintf("Jobs that have failed run now: %d", n), "object_id", object}, err
 	case sent.Action == model.CancelJob && sent.Name == "":
 		n, err := x.host.CancelFailedJobs(ctx, object, x.id)
-		return fields{"message", fmt.Sprintf("Jobs that failed for good are cancelled: %d", n), "object_id", object}, err
+		return fields{"message", fmt.Sprintf("Permanently failed jobs cancelled: %d", n), "object_id", object}, err
 	case sent.Name == "":
 		return nil, errs.New(errs.Invalid, "bad_body", `"name" is missing: that of the job.`)
 	}

@@ -53,7 +53,7 @@ func TestPutSource(t *testing.T) {
 
 // TestSourceNotUTF8: a source that JSON would change is not sent.
 func TestSourceNotUTF8(t *testing.T) {
-	if err := carried("a", 1, []byte("-- caf\xe9")); !errs.Is(err, errs.Conflict) || errs.From(err).CodeOf() != "not_unicode" {
+	if err := carried("a", 1, []byte("-- caf\xe9")); !errs.Is(err, errs.Conflict) || errs.From(err).CodeOf() != "not_utf8" {
 		t.Errorf("got %v", err)
 	}
 	s := withSource(t)
@@ -75,8 +75,8 @@ func TestPutSourceRefused(t *testing.T) {
 		{"broken JSON", "PUT", "a?source=true", `{"code":`, asJSON, 400, "bad_json"},
 		{"a list", "PUT", "a?source=true", `[]`, asJSON, 400, "bad_json"},
 		{"a number", "PUT", "a?source=true", `{"code":1}`, asJSON, 400, "bad_json"},
-		{"no code", "PUT", "a?source=true", `{"Code":""}`, asJSON, 400, "no_code"},
-		{"null", "PUT", "a?source=true", `{"code":null}`, asJSON, 400, "no_code"},
+		{"no code", "PUT", "a?source=true", `{"Code":""}`, asJSON, 400, "missing_code"},
+		{"null", "PUT", "a?source=true", `{"code":null}`, asJSON, 400, "missing_code"},
 		{"too large", "PUT", "a?source=true", `{"code":"` + strings.Repeat("x", maxBody) + `"}`, asJSON, 413, "too_large"},
 		{"a parameter", "PUT", "a?source=true&x=1", `{"code":""}`, asJSON, 400, "unknown_parameter"},
 		{"another station", "PUT", "a@there?source=true", `{"code":""}`, asJSON, 404, "no_such_station"},

@@ -189,7 +189,8 @@ func (n *Node) peerHandler(from id.Station) http.Handler {
 			response = s.Handlers[r.URL.Path]
 		}
 		if response == nil {
-			err := errs.New(errs.Unavailable, "no_answer", "The station %q does not answer %s: it is older, or follows another generation of the cluster.", n.me.Station, r.URL.Path)
+			err := errs.New(errs.Unavailable, "unsupported_request",
+				"The station %q does not answer %s: it is older, or follows another generation of the cluster.", n.me.Station, r.URL.Path)
 			if s == nil {
 				err = homeDown("The station %q is starting; nothing was changed.", n.me.Station)
 			}

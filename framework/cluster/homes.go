@@ -46,7 +46,8 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 		}
 		select {
 		case <-ctx.Done():
-			return errs.New(errs.Unknown, "moves", "The object %q moves to the station %q, which does not run it yet.", object, to)
+			return errs.New(errs.Unknown, "move_timeout",
+				"The object %q is still moving to station %q.", object, to)
 		case <-time.After(minHeartbeatGap):
 		}
 	}

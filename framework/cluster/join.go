@@ -90,7 +90,8 @@ func Join(ctx context.Context, folder string, requested id.Station, version stri
 		if err == nil {
 			i.Station, i.VoterID, i.Generation = got.Station, got.VoterID, got.Generation
 			if got.Stations == 2 {
-				log.Info("of two stations one votes: if that is lost, sources cannot be changed until you run \"station cluster recover\" on the other; a third station ends this")
+				log.Info("a cluster of two has one voter: if it is lost, sources cannot be changed until you run " +
+					"\"station cluster recover\" on the other station; add a third station to avoid this")
 			}
 			return i, i.commitDraft(draft, folder, got.Registry)
 		}
@@ -215,7 +216,8 @@ func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinRespon
 // checkLost gives an error unless a station is silent, so that another one may replace it.
 func (n *Node) checkLost(ctx context.Context, station id.Station) error {
 	if n.reachable()[station] {
-		return errs.New(errs.Unavailable, "station_answers", "The station %q answers, so that no other one can replace it. Stop it first.", station)
+		return errs.New(errs.Unavailable, "station_active",
+			"The station %q answers, so that no other one can replace it. Stop it first.", station)
 	}
 	if o := n.peer(station); o != nil && time.Since(o.startedAt) < peerTimeout {
 		return errs.New(errs.Unavailable, "", "It is not known yet whether the station %q answers; try again.", station)
@@ -245,7 +247,7 @@ func (n *Node) rejoin(from *peer) {
 		ctx, cancel := context.WithTimeout(n.ctx, joinTimeout)
 		defer cancel()
 		if err := n.renewVoterID(ctx, from); err != nil {
-			n.log.Warn("this station needs a new seat in the cluster, and does not get it yet; trying again", "error", err)
+			n.log.Warn("cannot get a new voter ID yet; retrying", "error", err)
 			n.rejoining.Store(false)
 		}
 	})
@@ -268,7 +270,7 @@ func (n *Node) renewVoterID(ctx context.Context, from *peer) error {
 	if err := i.initVoter(n.opts.Folder, got.Registry, before); err != nil {
 		return err
 	}
-	n.log.Warn("this station has got a new seat in the cluster, and starts anew", "generation", i.Generation)
+	n.log.Warn("this station has a new voter ID and is restarting", "generation", i.Generation)
 	n.requestRestart()
 	return nil
 }

@@ -26,8 +26,8 @@ import (
 // What a connection is for, as the TLS handshake says. See also Identity.votes. The number of a protocol rises when older
 // builds would misunderstand it. They do if /objects/{id} gets a parameter: an older build calls the object with it.
 const (
-	protoForward      = "station/2" // requests of clients that a station passes on
-	protoRPC          = "cluster/3" // what stations ask each other
+	protoForward      = "station/3" // client requests that a station forwards
+	protoRPC          = "cluster/4" // requests between stations
 	protoStream       = "stream/1"  // large bodies of both
 	protoJoin         = "join/3"    // one request of a station that is no member yet
 	protoIncompatible = "build/1"   // what two builds agree on that know no other protocol of each other; nothing follows
@@ -56,7 +56,7 @@ func certificate(key ed25519.PrivateKey, version string) (tls.Certificate, error
 }
 
 // codeIncompatible is the code of the error for a station that this one does not understand.
-const codeIncompatible = "other_build"
+const codeIncompatible = "incompatible_build"
 
 // errIncompatible gives that error. The certificates say which versions run; theirs is nil for a build that does not say it.
 func errIncompatible(own, theirs *x509.Certificate, at string) error {

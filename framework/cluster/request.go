@@ -155,7 +155,7 @@ func (f *verifiedBody) Read(b []byte) (int, error) {
 	n, err := f.from.Read(b)
 	_, _ = f.hash.Write(b[:n]) // it never fails
 	if errors.Is(err, io.EOF) && hex.EncodeToString(f.hash.Sum(nil)) != f.want {
-		err = errs.New(errs.Unavailable, "other_bytes", "The file has changed there.")
+		err = errs.New(errs.Unavailable, "hash_mismatch", "The file has changed there.")
 	}
 	return n, err
 }

@@ -87,7 +87,7 @@ func (n *Node) assignVotes(ctx context.Context, raft cluster.Status, stations []
 	}
 	if len(others) >= missing {
 		for _, s := range others[:missing] {
-			n.log.Info("a station votes from now on", "station", s.ID)
+			n.log.Info("a station became a voter", "station", s.ID)
 			if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID, Votes: true}); err != nil {
 				return err
 			}
@@ -96,7 +96,7 @@ func (n *Node) assignVotes(ctx context.Context, raft cluster.Status, stations []
 	}
 	for _, s := range voters {
 		if s.VoterID != n.me.VoterID {
-			n.log.Info("a station votes no more, since there is no third one to vote", "station", s.ID)
+			n.log.Info("a station is no longer a voter, because there is no third voter", "station", s.ID)
 			return n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID})
 		}
 	}
@@ -114,7 +114,7 @@ func (n *Node) catchUp(ctx context.Context) {
 		return
 	}
 	if o := n.leader(ctx); o != nil {
-		n.log.Warn("this station does not catch up with the cluster and asks for a new seat", "after", followTimeout)
+		n.log.Warn("this station cannot catch up with the leader and is requesting a new voter ID", "after", followTimeout)
 		n.followed = n.opts.now()
 		n.rejoin(o)
 	}
@@ -137,7 +137,7 @@ func (n *Node) follows(ctx context.Context, station id.Station) bool {
 // is removed. Errors: errs.NotFound; errs.Conflict for this station itself; errs.Unavailable without a leader.
 func (n *Node) Remove(ctx context.Context, station id.Station) error {
 	if station == n.me.Station {
-		return errs.New(errs.Conflict, "own_station", "A station does not remove itself; ask another one to remove %q.", station)
+		return errs.New(errs.Conflict, "cannot_remove_self", "A station does not remove itself; ask another one to remove %q.", station)
 	}
 	if slices.Contains(n.Active(), station) {
 		if err := n.evacuate(ctx, station); err != nil {

@@ -395,7 +395,7 @@ func TestAnObjectMovesWhileItsCallsWait(t *testing.T) {
 	if o := await(t, reads); o.err != nil || count(t, o.result) != 1 {
 		t.Errorf("the call that reads gives %s, %v", o.result.Body, o.err)
 	}
-	wantCode(t, await(t, writes).err, "object_moves")
+	wantCode(t, await(t, writes).err, "object_moving")
 	if entries := m.logs(t, "c"); len(entries) != 1 {
 		t.Errorf("it has logged %v", entries)
 	}

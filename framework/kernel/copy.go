@@ -132,7 +132,8 @@ func (d *Dispatcher) Store(ctx context.Context, name id.Object, before lineage.C
 			return nil, notACopy(name)
 		}
 		if at := PlaceOf(o.live.info); at != before || lineage.Position(c.Position) < at.Position {
-			return nil, errs.New(errs.OutOfSequence, "", "The copy of %q is at %v: a commit that goes from %v to %v cannot follow.", name, at, before, lineage.Position(c.Position))
+			return nil, errs.New(errs.OutOfSequence, "", "The replica of %q is at %v: a commit from %v to %v cannot follow.",
+				name, at, before, lineage.Position(c.Position))
 		}
 		return o.store(ctx, c)
 	})
@@ -174,7 +175,7 @@ func (l *live) missing(changes []storage.StateChange) ([]storage.StateChange, er
 		case order < 0:
 			out = append(out, c)
 		case order > 0:
-			return nil, errs.New(errs.OutOfSequence, "", "The copy has a later change of the key %q.", c.Key)
+			return nil, errs.New(errs.OutOfSequence, "", "The replica has a later change to the key %q.", c.Key)
 		}
 	}
 	return out, nil

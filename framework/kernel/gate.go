@@ -20,14 +20,16 @@ const (
 )
 
 // errUnbegun is why an object takes no call yet.
-var errUnbegun = errs.New(errs.Unavailable, "object_moves", "The object is being taken over by this station; nothing was changed. Try again shortly.")
+var errUnbegun = errs.New(errs.Unavailable, "object_moving",
+	"The object is being taken over by this station; nothing was changed. Try again shortly.")
 
 func moves(name id.Object) error {
-	return errs.New(errs.Unavailable, "object_moves", "The object %q is moving to another station; nothing was changed. Try again shortly.", name)
+	return errs.New(errs.Unavailable, "object_moving",
+		"The object %q is moving to another station; nothing was changed. Try again shortly.", name)
 }
 
 // isMoving reports whether a call was refused since another station runs the object, or soon will. Its calls are counted there.
-func isMoving(err error) bool { return err != nil && errs.From(err).CodeOf() == "object_moves" }
+func isMoving(err error) bool { return err != nil && errs.From(err).CodeOf() == "object_moving" }
 
 // closed is why a gate that is not open lets nobody in. The caller holds o.mu.
 func (o *object) closed() error {
@@ -68,7 +70,7 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 }
 
 // Yield stops an object for another station, and says how far it came. From now on its calls are
-// errs.Unavailable (object_moves), those that wait too, until Open is called. It returns once what
+// errs.Unavailable (object_moving), those that wait too, until Open is called. It returns once what
 // runs has ended and is durable, or else with an error when ctx ends; the object stays stopped then.
 func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (Tip, error) {
 	for _, t := range d.shut(name) {

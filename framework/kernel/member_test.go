@@ -200,7 +200,7 @@ func TestBegin(t *testing.T) {
 	}
 	m.begin = func(context.Context, id.Object) error { return nil }
 	_, err := m.call("c", "GET") // it is not open all the same
-	wantCode(t, err, "object_moves")
+	wantCode(t, err, "object_moving")
 	m.begin = func(_ context.Context, object id.Object) error { m.Open(object, 3); return nil }
 	var all sync.WaitGroup
 	for range 10 {
@@ -274,11 +274,11 @@ func TestYield(t *testing.T) {
 	if _, err := m.Yield(short, "slow"); err == nil {
 		t.Error("Yield did not wait for the call that runs")
 	}
-	wantCode(t, await(t, waits).err, "object_moves")
+	wantCode(t, await(t, waits).err, "object_moving")
 	_, err := m.call("slow", "PUT")
-	wantCode(t, err, "object_moves")
+	wantCode(t, err, "object_moving")
 	err = m.SetState(t.Context(), stateChange("slow", "d"))
-	wantCode(t, err, "object_moves")
+	wantCode(t, err, "object_moving")
 
 	yielded := make(chan kernel.Tip, 1)
 	go func() {

@@ -23,7 +23,8 @@ func (d *Dispatcher) SteerJob(ctx context.Context, order model.JobOrder, sends f
 		what := done{"job cancelled", map[string]any{"job": j.Name}}
 		switch {
 		case sends(j):
-			return what, errs.New(errs.Conflict, "other_job", "The job %q is sending at this moment: see what becomes of it.", j.Name)
+			return what, errs.New(errs.Conflict, "job_mismatch",
+				"The job %q is sending at this moment: see what becomes of it.", j.Name)
 		case order.Action == model.CancelJob:
 			tx.drop(j.Key())
 			return what, nil
@@ -156,10 +157,11 @@ func (tx *transaction) find(order model.JobOrder) (jobs.Job, error) {
 	case len(calling) == 1:
 		return calling[0], nil
 	case len(calling) > 1:
-		return jobs.Job{}, errs.New(errs.Conflict, "other_job", "%d jobs do %q: give the name of one, as \"station jobs ls %s\" shows it.", len(calling), order.Name, order.Object)
+		return jobs.Job{}, errs.New(errs.Conflict, "job_mismatch",
+			"%d jobs do %q: give the name of one, as \"station jobs ls %s\" shows it.", len(calling), order.Name, order.Object)
 	case others > 0:
-		return jobs.Job{}, errs.New(errs.Conflict, "other_job", "%s", map[model.JobAction]string{
-			model.RunJob: "This job failed for good: retry it.", model.RetryJob: "This job has not failed for good: run it.",
+		return jobs.Job{}, errs.New(errs.Conflict, "job_mismatch", "%s", map[model.JobAction]string{
+			model.RunJob: "This job failed permanently: retry it.", model.RetryJob: "This job has not failed permanently: run it.",
 			model.CancelJob: "This is a schedule of the script: remove it from object.schedules there.",
 		}[order.Action])
 	}

@@ -53,7 +53,7 @@ function broken() error("no") end`)
 	if ran := s.runDue(t, "a"); len(ran) != 3 {
 		t.Errorf("ran %q", ran)
 	}
-	steer(model.RunJob, "bad", "", errs.Conflict) // it has failed for good
+	steer(model.RunJob, "bad", "", errs.Conflict) // it has failed permanently
 	schedule("bad", "work")
 	steer(model.RetryJob, "bad", "", errs.Conflict) // the job with this name is waiting
 	steer(model.CancelJob, "bad", "bad", 0)
@@ -67,7 +67,7 @@ function broken() error("no") end`)
 	}
 }
 
-// TestCancelFailedJobs: all jobs that failed for good go, and those that wait stay.
+// TestCancelFailedJobs: all jobs that failed permanently go, and those that wait stay.
 func TestCancelFailedJobs(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", `

@@ -71,7 +71,7 @@ func (d *Dispatcher) try(ctx context.Context, t Trial, files bool) *model.Tried 
 	return tried
 }
 
-// jobCall gives the call that runs a job, be it one that waits or that has failed for good. Errors: errs.NotFound; errs.Invalid for one
+// jobCall gives the call that runs a job, be it one that waits or that has failed permanently. Errors: errs.NotFound; errs.Invalid for one
 // that calls no function.
 func (t *trial) jobCall(ctx context.Context, of *Trial) (model.Call, error) {
 	var found *jobs.Job
@@ -91,7 +91,8 @@ func (t *trial) jobCall(ctx context.Context, of *Trial) (model.Call, error) {
 	case found == nil:
 		return of.Call, errs.New(errs.NotFound, "no_such_job", "The object has no job %q.", textutil.Clip(of.Job, 64))
 	case found.Sends():
-		return of.Call, errs.New(errs.Invalid, "job_sends", "The job %q only sends something, which a trial does not.", textutil.Clip(of.Job, 64))
+		return of.Call, errs.New(errs.Invalid, "job_not_a_function",
+			"The job %q only sends a request or an email, which a dry run cannot do.", textutil.Clip(of.Job, 64))
 	}
 	t.ran = found.Key()
 	return JobCall(of.Call.Object, of.Call.RequestID, found, func() {}), nil
@@ -230,7 +231,7 @@ func (t *trial) roomForObject() error {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.failed = errs.New(errs.Limit, "trial_limit", "The objects that a trial calls may take %d MiB of memory.", limit>>20)
+	t.failed = errs.New(errs.Limit, "dry_run_limit", "The objects in a dry run may use at most %d MiB of memory.", limit>>20)
 	return t.failed
 }
 
@@ -240,7 +241,7 @@ const maxTrialBytes = 64 << 20
 // hold takes room for so many bytes. The caller holds t.mu.
 func (t *trial) hold(size int) error {
 	if t.bytes+size > maxTrialBytes {
-		t.failed = errs.New(errs.Limit, "trial_limit", "A trial may write %d MiB in all, since all of it is kept in memory.", maxTrialBytes>>20)
+		t.failed = errs.New(errs.Limit, "dry_run_limit", "A dry run may write at most %d MiB.", maxTrialBytes>>20)
 		return t.failed
 	}
 	t.bytes += size
@@ -255,7 +256,7 @@ func (t *trial) otherFile(name string) error {
 	if t == nil {
 		return errs.New(errs.Corrupt, "", "The storage has another file %q than the object.", name)
 	}
-	return t.anew("Another call has replaced the file %q during the trial; try again.", name)
+	return t.anew("Another call has replaced the file %q during the dry run; try again.", name)
 }
 
 // anew ends this attempt, so that the trial begins again.
@@ -315,7 +316,7 @@ func (t *trial) DropUpload(context.Context, id.Object, string) error { return ni
 // Files implements Store. It is asked if the copies have no lists of files, and begins the trial anew with them: a list that is read
 // later may not fit the state.
 func (t *trial) Files(context.Context, storage.FilesQuery) ([]storage.File, error) {
-	return nil, t.anew("The copies of this trial have no files.")
+	return nil, t.anew("The snapshots of this dry run have no files.")
 }
 
 // ReadFile implements Store.
@@ -371,7 +372,8 @@ func (t *trial) over() error {
 	if t.asks == nil {
 		return nil
 	}
-	return errs.New(errs.Conflict, "reply_needed", "The script asks %s %s, and a trial sends nothing: say what the answer is.", t.asks.Method, t.asks.URL.String())
+	return errs.New(errs.Conflict, "reply_needed",
+		"The script requests %s %s, but a dry run sends nothing. Supply a reply.", t.asks.Method, t.asks.URL.String())
 }
 
 func (t *trial) open(object id.Object, f *storage.File, from int64) (io.ReadCloser, error) {

@@ -201,7 +201,7 @@ func TestTryIsBounded(t *testing.T) {
 	s.put(t, "a", `function GET() for _ = 1, 100 do objects.call("b", "POST") end return "all" end`)
 	s.put(t, "b", `function POST() state.set("x" .. math.random(2^50), ("x"):rep(200000)) files.put("f", ("x"):rep(1000000)) end`)
 	tried := s.try(t, kernel.Trial{Call: model.Call{Object: "a", Method: "GET"}})
-	if errs.From(tried.Err).CodeOf() != "trial_limit" {
+	if errs.From(tried.Err).CodeOf() != "dry_run_limit" {
 		t.Errorf("it ends with %v", tried.Err)
 	}
 	s.put(t, "c", `function GET() for i = 1, 2000 do state.set("key" .. i, i) end end`)
@@ -211,7 +211,7 @@ func TestTryIsBounded(t *testing.T) {
 	}
 }
 
-// TestTryAJob: a job runs as if it were due, also one that has failed for good, and waits as before.
+// TestTryAJob: a job runs as if it were due, also one that has failed permanently, and waits as before.
 func TestTryAJob(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "shop", `

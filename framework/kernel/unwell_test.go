@@ -108,7 +108,7 @@ func TestErrorsOfAnObjectThatMoves(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := call(); got != "object_moves object_moves " {
+	if got := call(); got != "object_moving object_moving " {
 		t.Fatal(got)
 	}
 	if all := s.Unwell(time.Now()); len(all) != 1 || all[0].Object != "broken" || all[0].Errors.Count != 1 {

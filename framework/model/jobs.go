@@ -16,7 +16,7 @@ type JobsOf struct {
 	Next    time.Time // when it acts next; zero for never, or if it does not act
 	Waiting int       // jobs, and schedules; up to MaxListed
 	Retried int       // of them those that have failed so far
-	Failed  int       // jobs that failed for good
+	Failed  int       // jobs that failed permanently
 }
 
 // JobsState says what people must know first of an object's jobs.
@@ -25,7 +25,7 @@ type JobsState string
 // The states. What is first here counts if there are several.
 const (
 	JobsStopped JobsState = "stopped" // the object does not act; Why says what to do
-	JobsFailing JobsState = "failing" // a job failed for good, or failed at its last attempt
+	JobsFailing JobsState = "failing" // a job failed permanently, or failed at its last attempt
 	JobsWaiting JobsState = "waiting"
 )
 
@@ -35,7 +35,7 @@ const MaxListed = 1000
 // JobList is what an object does by itself, in detail.
 type JobList struct {
 	JobsOf
-	Jobs []ListedJob // those that failed for good, then those that run, then those that wait, each in the order of time
+	Jobs []ListedJob // those that failed permanently, then those that run, then those that wait, each in the order of time
 	More bool        // jobs wait that are not listed
 	Ends []JobRun    // the last ones at this station, the newest first
 }
@@ -59,7 +59,7 @@ type ListedJob struct {
 	Key     string // see Job.ID
 	Name    string
 	Does    string          // the function that it calls, or what it sends
-	Due     time.Time       // or when it failed for good
+	Due     time.Time       // or when it failed permanently
 	Failed  int             // attempts so far; of a schedule, times in a row
 	Error   string          // of the last attempt, or of the last time
 	Payload json.RawMessage // if it is short

@@ -52,7 +52,7 @@ func (m *Mail) message(from, id string) (*gomail.Msg, error) {
 		return nil, fmt.Errorf("mail_from is %w", err)
 	}
 	if n := len(m.To); n == 0 || n > mostRecipients {
-		return nil, fmt.Errorf("to has %d addresses; a mail goes to 1 to %d", n, mostRecipients)
+		return nil, fmt.Errorf("to has %d addresses; an email needs 1 to %d", n, mostRecipients)
 	}
 	to := make([]*mail.Address, len(m.To))
 	for i, text := range m.To {
@@ -142,7 +142,7 @@ func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 	case connections <- struct{}{}:
 		defer func() { <-connections }()
 	case <-ctx.Done():
-		return errs.New(errs.Unavailable, "", "The mail server %s is busy with other mails.", to.host)
+		return errs.New(errs.Unavailable, "", "The mail server %s is busy with other emails.", to.host)
 	}
 	return to.deliver(ctx, m, s.MailFrom, id)
 }
@@ -151,7 +151,7 @@ func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 func (s server) deliver(ctx context.Context, m *Mail, from, id string) error {
 	message, err := m.message(from, id)
 	if err != nil {
-		return errs.New(errs.Invalid, "", "The mail cannot be sent: %s", err)
+		return errs.New(errs.Invalid, "", "The email cannot be sent: %s", err)
 	}
 	var options []gomail.Option
 	if isASCII(message.GetFrom()[0].Address + strings.Join(message.GetToString(), "")) {
@@ -159,7 +159,7 @@ func (s server) deliver(ctx context.Context, m *Mail, from, id string) error {
 	}
 	recipients, err := message.GetRecipients() // in the order of m.To
 	if err != nil {
-		return errs.New(errs.Invalid, "", "The mail cannot be sent: %s", err)
+		return errs.New(errs.Invalid, "", "The email cannot be sent: %s", err)
 	}
 	envelope := map[string]string{}
 	var unique []string

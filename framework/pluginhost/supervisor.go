@@ -294,7 +294,7 @@ func (s *Supervisor) pinging(ctx context.Context, p *Plugin) error {
 			case health.OK:
 				st.Problem = ""
 			case health.Problem == "":
-				st.trouble("It says that it is not well, and not why.")
+				st.trouble("The plugin reports that it is unhealthy, but gives no reason.")
 			default:
 				st.trouble(health.Problem)
 			}

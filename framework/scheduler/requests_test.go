@@ -80,7 +80,7 @@ func TestRequests(t *testing.T) {
 			t.Errorf("%s was sent with %q, not %d times", path, keys, n)
 		}
 	}
-	for _, want := range []string{"a request failed for good: quiet: the answer has the status 503", "a request failed; the station tries again: dead: nobody listens"} {
+	for _, want := range []string{"a request failed permanently: quiet: the answer has the status 503", "a request failed; the station tries again: dead: nobody listens"} {
 		if got := a.logged(t); !got[want] {
 			t.Errorf("the log has %v; want %s", got, want)
 		}

@@ -21,7 +21,7 @@ const (
 // An error of Read means that the stream is no whole archive. ctx may have no deadline.
 func (h *Host) Export(ctx context.Context, object id.Object) (io.ReadCloser, error) {
 	if s, err := h.objects.Look(object); err == nil && s.Script == nil {
-		return nil, errs.New(errs.Conflict, "module", "%q is a module: take its file %s.", object, s.Path)
+		return nil, errs.New(errs.Conflict, "module_conflict", "%q is a module: take its file %s.", object, s.Path)
 	}
 	if err := h.objects.Stored(ctx, object); err != nil {
 		return nil, err

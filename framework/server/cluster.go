@@ -45,7 +45,7 @@ func loadIdentity(ctx context.Context, c *Config) (*cluster.Identity, error) {
 	}
 	if me.IsNew() {
 		if err := setDataAside(c); err != nil {
-			return nil, fmt.Errorf("the data that this station had before it joined cannot be set aside: %w", err)
+			return nil, fmt.Errorf("cannot move away the data that this station had before it joined: %w", err)
 		}
 	}
 	c.Station = me.Station
@@ -85,7 +85,8 @@ func setDataAside(c *Config) error {
 		if err := errors.Join(folder.Sync(to), folder.Sync(c.Data)); err != nil {
 			return err
 		}
-		c.Log.Warn("the data that this station had before it joined the cluster was set aside; a station that is started with that folder as its data still has the objects", "folder", to)
+		c.Log.Warn("moved the data that this station had before it joined the cluster; "+
+			"to access it, start a station with that folder as its data folder", "folder", to)
 	}
 	return nil
 }

@@ -21,7 +21,7 @@ const (
 	scanShare = 100
 )
 
-// failedJobs knows which objects have jobs that failed for good. It reads these from storage, and again only if the object has
+// failedJobs knows which objects have jobs that failed permanently. It reads these from storage, and again only if the object has
 // changed since. So it wakes no object.
 type failedJobs struct {
 	mu     sync.Mutex

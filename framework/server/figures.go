@@ -33,7 +33,7 @@ const (
 // nowhere, it may be missing in the list.
 func (h *Host) Figures(ctx context.Context, q stats.Query) (stats.Report, error) {
 	if !slices.Contains([]stats.Order{stats.ByErrors, stats.BySlow, stats.ByBusy}, q.Sort) {
-		return stats.Report{}, errs.New(errs.Invalid, "bad_parameter", "Figures are sorted by errors, slow or busy, not by %q.", q.Sort)
+		return stats.Report{}, errs.New(errs.Invalid, "bad_parameter", "Stats can be sorted by errors, slow or busy, not by %q.", q.Sort)
 	}
 	ask := figuresQuestion{Window: stats.NewWindow(q.Since, time.Now()), Sort: q.Sort, Limit: q.Limit}
 	stations := h.stations()

@@ -27,7 +27,8 @@ func (h *Host) Move(ctx context.Context, m membership.Move) (membership.Moved, e
 	case from == "":
 		return membership.Moved{}, errs.New(errs.NotFound, "", "There is no object %q.", m.Object)
 	case m.From != "" && m.From != from:
-		return membership.Moved{}, errs.New(errs.Conflict, "other_home", "The object %q runs on the station %q, not on %q.", m.Object, from, m.From)
+		return membership.Moved{}, errs.New(errs.Conflict, "home_mismatch",
+			"The object %q runs on the station %q, not on %q.", m.Object, from, m.From)
 	}
 	var err error
 	if m.CopyOnly {
@@ -57,7 +58,8 @@ func (h *Host) awaitCopy(ctx context.Context, object id.Object, station id.Stati
 		}
 		select {
 		case <-ctx.Done():
-			return errs.New(errs.Unavailable, "copy_behind", "The station %q has not copied all of the object %q yet; \"station status %[2]s\" shows how far it is.", station, object)
+			return errs.New(errs.Unavailable, "replica_behind",
+				"Station %q has not fully replicated the object %q yet; \"station status %[2]s\" shows its progress.", station, object)
 		case <-time.After(copyPause):
 		}
 	}
@@ -137,7 +139,8 @@ func (h *Host) tellCopying(ctx context.Context, tell func(replication.Copying)) 
 		}
 		if now.Done {
 			if now.Objects > 0 {
-				h.log.Info("the station has copied all that the others had", "objects", now.Objects, "bytes", now.Bytes, "took", time.Since(began).Round(time.Millisecond))
+				h.log.Info("the station has caught up with its peers",
+					"objects", now.Objects, "bytes", now.Bytes, "took", time.Since(began).Round(time.Millisecond))
 			}
 			return
 		}

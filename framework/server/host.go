@@ -144,7 +144,7 @@ func (h *Host) Health() health.Health {
 	}
 	copied := health.Check{Name: health.CheckCopies}
 	if c := h.copies.SyncProgress(); !c.Done {
-		copied.Problem = fmt.Sprintf("The station has copied %d of %d objects that have changed on the others.", c.Copied, c.Objects)
+		copied.Problem = fmt.Sprintf("The station has synced %d of %d objects that changed on its peers.", c.Copied, c.Objects)
 		if len(c.Waits) > 0 {
 			copied.Problem += fmt.Sprintf(" It waits for %q to say what has changed there. If that lasts, compare their versions with \"station members\".", c.Waits)
 		}

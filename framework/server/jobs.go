@@ -83,7 +83,7 @@ func (h *Host) ObjectJobs(ctx context.Context, object id.Object) (model.JobList,
 	return l, nil
 }
 
-// jobsOf reads the jobs of an object: those that wait, then those that failed for good.
+// jobsOf reads the jobs of an object: those that wait, then those that failed permanently.
 func (h *Host) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l model.JobList, err error) {
 	l.JobsOf = model.JobsOf{Object: info.Object, State: model.JobsWaiting}
 	add := func(j *jobs.Job) {
@@ -206,7 +206,7 @@ func (h *Host) RetryJobs(ctx context.Context, object id.Object, requestID string
 	return n, err
 }
 
-// CancelFailedJobs removes all jobs of an object that failed for good, and says how many.
+// CancelFailedJobs removes all jobs of an object that failed permanently, and says how many.
 func (h *Host) CancelFailedJobs(ctx context.Context, object id.Object, requestID string) (n int, err error) {
 	return h.dispatch.CancelFailedJobs(ctx, object, requestID)
 }

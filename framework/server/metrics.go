@@ -22,11 +22,11 @@ func (h *Host) Metrics(ctx context.Context) ([]byte, error) {
 	}{
 		{"station_objects", "Objects in service.", h.objects.Count()},
 		{"station_calls_waiting", "Calls that wait for their object.", load.Waiting},
-		{"station_calls_waiting_longest", "Calls that wait for the object for which most wait.", load.Longest},
+		{"station_calls_waiting_max", "Length of the longest call queue of any object.", load.Longest},
 		{"station_scripts_running", "Scripts that run.", load.Running},
-		{"station_processors", "Processors on which the kernel runs: half of them while all calls are short.", runtime.GOMAXPROCS(0)},
+		{"station_cpus", "CPUs that the kernel may use (GOMAXPROCS); halved while all calls are short.", runtime.GOMAXPROCS(0)},
 		{"station_vms", "Lua VMs that are warm or run.", load.VMs},
-		{"station_commits_unanswered_bytes", "Bytes of commits that storage has not answered for.", load.Unstored},
+		{"station_commits_pending_bytes", "Bytes of commits that storage has not acknowledged yet.", load.Unstored},
 		{"station_warm_bytes", "Bytes that warm objects take, states and VMs.", load.Warm},
 		{"station_warm_limit_bytes", "Bytes that warm objects may take before those that rest are made cold.", h.dispatch.Limits.Warm},
 		{"station_script_memory_bytes", "Bytes of the budget of all scripts' memory that are in use.", int(h.budget.Used())},
@@ -37,10 +37,12 @@ func (h *Host) Metrics(ctx context.Context) ([]byte, error) {
 	if h.copies != nil {
 		for station, l := range h.copies.Lag() {
 			peer := string(station)
-			p.Gauge("station_copy_lag_seconds", "How old the oldest change of this station's objects is that another station has not stored.", l.Time.Seconds(), "peer", peer)
-			p.Gauge("station_copy_queue_bytes", "Bytes that wait for another station to store them.", float64(l.Bytes), "peer", peer)
-			p.Counter("station_copy_catch_ups_total", "How often another station has asked for what it had missed.", float64(l.CatchUps), "peer", peer)
-			p.Gauge("station_copy_aside", "Changes of another station that are set aside here, see \"station aside\".", float64(l.Conflicts), "peer", peer)
+			p.Gauge("station_replication_lag_seconds", "Age of the oldest change that a peer has not replicated.",
+				l.Time.Seconds(), "peer", peer)
+			p.Gauge("station_replication_queue_bytes", "Bytes queued for replication to a peer.", float64(l.Bytes), "peer", peer)
+			p.Counter("station_replication_catch_ups_total", "Catch-up requests from a peer that missed commits.",
+				float64(l.CatchUps), "peer", peer)
+			p.Gauge("station_replication_conflicts", "Unresolved conflicts that originated on a peer.", float64(l.Conflicts), "peer", peer)
 		}
 	}
 	health.Measure(ctx, h.plugins.Reports(ctx), h.log, &p)

@@ -135,7 +135,7 @@ func (h *Host) copy(ctx context.Context) {
 	h.stopCopying = stop
 	h.copier.Go(func() {
 		if err := h.copies.Run(run); err != nil {
-			h.log.Error("the data of objects is not copied between stations, since storage does not list them; start the station again", "error", err)
+			h.log.Error("replication has stopped because storage cannot list the objects; restart the station", "error", err)
 		}
 	})
 }

@@ -78,7 +78,8 @@ func (h *Host) memberReasons(ctx context.Context, answered map[id.Station]told) 
 		case !has && !m.Drained: // else somebody has stopped it on purpose
 			all = append(all, health.Reason{
 				Kind: health.ReasonStation, Grade: health.Bad, Station: m.Station, Since: m.Heartbeat,
-				Problem: fmt.Sprintf("The station %s does not answer. Start it again, or look at its log and its network. If it is lost for good, CLUSTER.md says how another one replaces it.", m.Station),
+				Problem: fmt.Sprintf("The station %s does not answer. Restart it, or check its log and its network. "+
+					"If it is permanently lost, see CLUSTER.md for how to replace it.", m.Station),
 			})
 		case m.Active && m.Lag >= behind:
 			r := health.Reason{
@@ -157,7 +158,7 @@ func (h *Host) errorReason(now time.Time, object id.Object, e *kernel.Errors) he
 	return r
 }
 
-// jobReasons names objects with jobs that failed for good.
+// jobReasons names objects with jobs that failed permanently.
 func (h *Host) jobReasons(ctx context.Context) (all []health.Reason) {
 	list, err := h.failedJobs.list(ctx, h)
 	if err != nil { // storage is not well then, which is a reason of its own
@@ -170,7 +171,7 @@ func (h *Host) jobReasons(ctx context.Context) (all []health.Reason) {
 		}
 		all = append(all, health.Reason{
 			Kind: health.ReasonJobs, Grade: health.Bad, Object: object, Since: seen.since, Weight: uint64(seen.failed),
-			Problem: fmt.Sprintf("%s of %s failed for good, the last one: %s: %s", many, object, seen.what, health.Ended(seen.why)),
+			Problem: fmt.Sprintf("%s of %s failed permanently, the last one: %s: %s", many, object, seen.what, health.Ended(seen.why)),
 			Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to forget %s.", object, them),
 		})
 	}

@@ -27,7 +27,7 @@ function send() error("no such address") end`,
 		}
 		return s
 	}
-	summary(health.Well, "All is well.")
+	summary(health.Well, "No problems found.")
 
 	b.answer("shop")
 	s := summary(health.Bad, "The object shop has errors.")
@@ -44,7 +44,7 @@ function send() error("no such address") end`,
 		t.Errorf("the reason of the new version is %+v", s.Reasons[0])
 	}
 	b.must(b.put("shop", returns("3")))
-	summary(health.Well, "All is well.") // though the version before has failed
+	summary(health.Well, "No problems found.") // though the version before has failed
 	b.expect("shop", "3")
 
 	for range 20 {
@@ -67,12 +67,12 @@ function send() error("no such address") end`,
 	b.must(b.put("news", returns("none")))
 
 	b.answer("mail")
-	s = summary(health.Bad, "The object mail has errors and a job of mail has failed for good.")
-	if p := s.Reasons[1].Text(); !strings.HasPrefix(p, "A job of mail failed for good, the last one: send: ") || !strings.Contains(p, "no such address") || !strings.Contains(p, `"station jobs retry mail"`) {
+	s = summary(health.Bad, "The object mail has errors and a job of mail has failed permanently.")
+	if p := s.Reasons[1].Text(); !strings.HasPrefix(p, "A job of mail failed permanently, the last one: send: ") || !strings.Contains(p, "no such address") || !strings.Contains(p, `"station jobs retry mail"`) {
 		t.Errorf("the reason is %s", p)
 	}
 	b.restart()
-	summary(health.Bad, "A job of mail has failed for good.")
+	summary(health.Bad, "A job of mail has failed permanently.")
 	if now, err := b.dispatch.Status("mail"); err != nil || now.Warm {
 		t.Errorf("the summary has woken the object: %+v %v", now, err)
 	}
@@ -84,7 +84,7 @@ function send() error("no such address") end`,
 		t.Errorf("the reason is %s", p)
 	}
 	b.save("news.lua", returns("none"))
-	summary(health.Well, "All is well.")
+	summary(health.Well, "No problems found.")
 }
 
 // TestSummaryOfWaitingCalls: an object is named whose calls wait for long.

@@ -24,7 +24,7 @@ func (h *Host) Try(ctx context.Context, t sources.Trial) (*model.Tried, error) {
 	case h.trying <- struct{}{}:
 		defer func() { <-h.trying }()
 	case <-ctx.Done():
-		e := errs.Wrap(errs.Busy, "kernel.Try", ctx.Err(), "Other calls are being tried; try again later.")
+		e := errs.Wrap(errs.Busy, "kernel.Try", ctx.Err(), "Too many dry runs are in progress; try again later.")
 		e.RetryAfter = time.Second
 		return nil, e
 	}

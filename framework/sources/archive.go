@@ -162,7 +162,8 @@ func (e *examiner) link(script *Script) error {
 			script.modules[m.module] = module
 			lacking = append(lacking, m)
 		case here.Path != m.path:
-			return errs.New(errs.Conflict, "module", "%v.", scriptdir.Twice{Object: m.object, Path: m.path, Other: here.Path})
+			return errs.New(errs.Conflict, "module_conflict",
+				"%v.", scriptdir.Twice{Object: m.object, Path: m.path, Other: here.Path})
 		case here.Hash != storage.Hash(m.text):
 			different = append(different, m.path)
 		}

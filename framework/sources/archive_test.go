@@ -232,7 +232,7 @@ func TestImportRefusesModules(t *testing.T) {
 		"a link":                {[]any{tar.Header{Name: "lib/x.lua", Typeflag: tar.TypeSymlink, Linkname: "/etc/passwd"}, ""}, "bad_archive", "lib/NAME.lua"},
 		"a module twice":        {named("lib/x.lua", "lib/x.lua"), "bad_archive", "twice"},
 		"two of one id":         {named("lib/x/y.lua", "lib/x_y.lua"), "bad_archive", "twice"},
-		"another of the id":     {named("lib/a/b.lua"), "module", "lib/a_b.lua and lib/a/b.lua"},
+		"another of the id":     {named("lib/a/b.lua"), "module_conflict", "lib/a_b.lua and lib/a/b.lua"},
 		"too many":              {named(many...), "bad_archive", "more than 100"},
 		"a huge one":            {[]any{tar.Header{Name: "lib/x.lua"}, strings.Repeat(" ", luahost.MaxSource+1)}, "import_too_large", "262145"},
 		"an empty one":          {[]any{tar.Header{Name: "lib/x.lua"}, ""}, "source_invalid", "lib/x.lua: the script is empty"},

@@ -148,7 +148,8 @@ func (o *Manager) removeFile(path string, file scriptdir.Script, err error) erro
 	if err == nil || errors.Is(err, fs.ErrNotExist) || errors.Is(err, scriptdir.ErrChanging) || errors.Is(err, scriptdir.ErrNotReplaced) {
 		return nil
 	}
-	e := errs.New(errs.Unavailable, "file_in_the_way", "The file %s cannot be removed, so the object was not deleted; the station's log says why.", path)
+	e := errs.New(errs.Unavailable, "file_not_removable",
+		"The file %s cannot be removed, so the object was not deleted; the station's log says why.", path)
 	e.Op, e.Err = "publish.Delete", err
 	return e
 }

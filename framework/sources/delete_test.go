@@ -133,7 +133,7 @@ func TestDeleteWithTrouble(t *testing.T) {
 
 	b.must(os.Remove(b.path("c/d.lua")))
 	b.must(os.Mkdir(b.path("c/d.lua"), 0o755))
-	if err := b.kill("c_d"); errs.From(err).CodeOf() != "file_in_the_way" {
+	if err := b.kill("c_d"); errs.From(err).CodeOf() != "file_not_removable" {
 		t.Errorf("what lies in the way of the file: %v", err)
 	}
 	b.rest()

@@ -111,10 +111,10 @@ func TestPathOfNewScript(t *testing.T) {
 		{"a_._b", "a/./b.lua", "bad_path"},
 		{"a_.b", "a/.b.lua", "bad_path"},
 		{"node_modules_b", "node_modules/b.lua", "bad_path"},
-		{"lib_b", "lib/b.lua", "module"},
-		{"lib_b", "lib_b.lua", "module"},
-		{"there_already", "there_already.lua", "other_path"},
-		{"a_waiting", "a/waiting.lua", "other_path"},
+		{"lib_b", "lib/b.lua", "module_conflict"},
+		{"lib_b", "lib_b.lua", "module_conflict"},
+		{"there_already", "there_already.lua", "path_mismatch"},
+		{"a_waiting", "a/waiting.lua", "path_mismatch"},
 	} {
 		if err := put(x.object, x.path); err == nil || errs.From(err).CodeOf() != x.code {
 			t.Errorf("%q for %s gives %v, want %s", x.path, x.object, err, x.code)

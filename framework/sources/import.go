@@ -70,7 +70,7 @@ func (o *Manager) free(object id.Object) error {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	if o.importing[object] {
-		return errs.New(errs.Conflict, "import_runs", "The object %q is being imported.", object)
+		return errs.New(errs.Conflict, "import_in_progress", "The object %q is being imported.", object)
 	}
 	return nil
 }

@@ -426,7 +426,7 @@ func TestImportReserves(t *testing.T) {
 	for what, err := range map[string]error{
 		"a second import": again, "a source": b.put("b", counting), "a deletion": b.Delete(t.Context(), "b", ""),
 	} {
-		if errs.From(err).CodeOf() != "import_runs" {
+		if errs.From(err).CodeOf() != "import_in_progress" {
 			t.Errorf("%s meanwhile gives %v", what, err)
 		}
 	}

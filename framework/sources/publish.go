@@ -125,11 +125,12 @@ func (o *Manager) placeOfObject(ctx context.Context, object id.Object) (place, e
 	s, err := o.Look(object)
 	switch {
 	case err == nil && s.Script == nil:
-		return place{}, errs.New(errs.Conflict, "module", "%q is a module: change its file %s.", object, s.Path)
+		return place{}, errs.New(errs.Conflict, "module_conflict", "%q is a module: change its file %s.", object, s.Path)
 	case err == nil:
 		return place{object: object, path: s.Path}, nil
 	case isModule(object):
-		return place{}, errs.New(errs.Conflict, "module", "%q would be a module: make a file for it in the folder lib of the scripts.", object)
+		return place{}, errs.New(errs.Conflict, "module_conflict",
+			"%q would be a module: make a file for it in the folder lib of the scripts.", object)
 	}
 	path, err := o.oldPath(ctx, object)
 	return place{object: object, path: path}, err
@@ -152,7 +153,8 @@ func (o *Manager) placeOf(ctx context.Context, p Publication) (place, error) {
 	}
 	for _, file := range files {
 		if file.Path != p.Path {
-			return at, errs.New(errs.Conflict, "other_path", "The script of %q is %s already: leave the path out, or rename that file first.", p.Object, file.Path)
+			return at, errs.New(errs.Conflict, "path_mismatch",
+				"The script of %q is %s already: leave the path out, or rename that file first.", p.Object, file.Path)
 		}
 	}
 	at.path = p.Path

@@ -70,7 +70,7 @@ func (s *Store) reserve(ctx context.Context, name id.Object) error {
 		case !runs:
 			return nil
 		case time.Now().After(late):
-			return errs.New(errs.Conflict, "import_runs", "Object %q is being imported.", name)
+			return errs.New(errs.Conflict, "import_in_progress", "Object %q is being imported.", name)
 		}
 		select {
 		case <-time.After(roomPoll):

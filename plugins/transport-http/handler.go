@@ -11,11 +11,11 @@ import (
 
 // handler passes requests to the station, and keeps count.
 type handler struct {
-	log      *slog.Logger
-	station  http.Handler
-	stopping context.Context // ends when the transport is to end: no connection takes another request then
-	counts   *counts
-	callLog  bool
+	log       *slog.Logger
+	station   http.Handler
+	stopping  context.Context // ends when the transport is to end: no connection takes another request then
+	counts    *counts
+	accessLog bool
 }
 
 // ServeHTTP implements http.Handler.
@@ -24,7 +24,7 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		c.keepMark(r)
 	}
 	out := &response{ResponseWriter: w, handler: h}
-	if !h.callLog {
+	if !h.accessLog {
 		h.station.ServeHTTP(out, r)
 		return
 	}

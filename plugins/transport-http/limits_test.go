@@ -218,7 +218,7 @@ func TestProxiedConnection(t *testing.T) {
 	})
 }
 
-// TestCallLog: with call_log each request has one entry, which holds nothing of its query, and no secret of its path.
+// TestCallLog: with access_log each request has one entry, which holds nothing of its query, and no secret of its path.
 func TestCallLog(t *testing.T) {
 	var log strings.Builder
 	h := &handler{log: slog.New(slog.NewTextHandler(&log, nil)), stopping: t.Context(), counts: &counts{}}
@@ -243,9 +243,9 @@ func TestCallLog(t *testing.T) {
 		return log.String()
 	}
 	if ask("POST", "/objects/a"); log.Len() > 0 {
-		t.Errorf("without call_log there is %q", log.String())
+		t.Errorf("without access_log there is %q", log.String())
 	}
-	h.callLog = true
+	h.accessLog = true
 	long := "/" + strings.Repeat("x", 2*longestPath)
 	for target, want := range map[string]string{
 		"/objects/a?password=secret":      `path=/objects/a status=201 bytes=5 duration_ms=[0-9.]+ object=a`,

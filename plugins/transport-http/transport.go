@@ -43,7 +43,7 @@ var schema = plugin.Schema{{
 	Name: "max_connections_per_client", Type: plugin.Integer, Default: strconv.Itoa(clientConns), Min: 1, Max: 1 << 20,
 	Doc: "How many connections one client address may have open at once. This machine and the addresses in proxies are exempt.",
 }, {
-	Name: "call_log", Type: plugin.Bool, Default: "false",
+	Name: "access_log", Type: plugin.Bool, Default: "false",
 	Doc: "Whether the station's log gets an entry for each request: method, path without its query, status, bytes, duration, request id and object.",
 }}
 
@@ -61,7 +61,7 @@ type settings struct {
 	maxConns    int
 	clientConns int
 	proxies     []netip.Prefix
-	callLog     bool
+	accessLog   bool
 }
 
 var _ transport.Transport = (*Transport)(nil)
@@ -85,7 +85,7 @@ func (t *Transport) Configure(_ context.Context, c plugin.Config) error {
 	use := &settings{
 		maxConns:    int(v.Integer("max_connections")),
 		clientConns: int(v.Integer("max_connections_per_client")),
-		callLog:     v.Bool("call_log"),
+		accessLog:   v.Bool("access_log"),
 	}
 	for _, text := range c.Proxies {
 		proxy, err := netip.ParsePrefix(text)
@@ -125,7 +125,7 @@ func (t *Transport) Serve(ctx context.Context, ln net.Listener, station http.Han
 	conns := limitConns(ln, use.maxConns)
 	conns.counts = &t.counts
 	conns.perClient, conns.proxies, conns.log = use.clientConns, use.proxies, t.log
-	srv := newServer(t.log, &handler{log: t.log, station: station, stopping: ctx, counts: &t.counts, callLog: use.callLog})
+	srv := newServer(t.log, &handler{log: t.log, station: station, stopping: ctx, counts: &t.counts, accessLog: use.accessLog})
 	failed := make(chan error, 1)
 	go func() { failed <- srv.Serve(conns) }()
 	select {

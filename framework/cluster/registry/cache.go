@@ -27,7 +27,7 @@ func readCache(file string) (n cluster.News, err error) {
 		err = json.Unmarshal(b, &n)
 	}
 	if err != nil {
-		return n, fmt.Errorf("the copy of the cluster's registry cannot be read; remove it if another station runs: %s: %w", file, err)
+		return n, fmt.Errorf("cannot read the registry cache; delete it if another station is running: %s: %w", file, err)
 	}
 	return n, nil
 }
@@ -39,7 +39,8 @@ func (r *Registry) persistLoop(ctx context.Context) {
 		revision, newer := r.revision, r.newer
 		r.mu.RUnlock()
 		if err := r.write(revision); err != nil {
-			r.log.Error("the copy of the cluster's registry cannot be written; without it this station finds the others only through a leader", "file", r.file, "error", err)
+			r.log.Error("cannot write the registry cache; without it this station needs a leader to find its peers",
+				"file", r.file, "error", err)
 		}
 		if ctx.Err() != nil {
 			return

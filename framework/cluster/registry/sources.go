@@ -68,7 +68,7 @@ func (r *Registry) Publish(ctx context.Context, e Edit) (done Published, err err
 }
 
 // CodeStaleBase is the code of the error for an edit that is based on an older version.
-const CodeStaleBase = "other_base"
+const CodeStaleBase = "stale_base"
 
 // Next gives what follows from an edit where head is the newest source of its object, the zero
 // value if there is none. A text that is the newest already makes no version, whatever its base,

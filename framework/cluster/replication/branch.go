@@ -328,12 +328,12 @@ func (r record) entry(applied bool) storage.Entry {
 	e := storage.Entry{Time: time.Now().UTC().Truncate(time.Microsecond), Level: storage.Info, Fields: fields}
 	switch {
 	case applied:
-		e.Message = "changes that were set aside were applied"
+		e.Message = "a conflict was applied"
 	case r.Merged:
-		e.Message = "changes that only one station had were joined"
+		e.Message = "changes that only one station had were merged"
 	default:
 		e.Level = storage.Warning
-		e.Message = "changes that only one station had were set aside, since the same keys or files have changed meanwhile, or may have"
+		e.Message = "changes that only one station had became a conflict, because the same keys or files may have changed on the home"
 	}
 	return e
 }

@@ -67,7 +67,7 @@ func (c *Replicator) findConflict(ctx context.Context, name string) (Branch, id.
 }
 
 func noSuchConflict(name string) error {
-	return errs.New(errs.NotFound, "no_such_change", "There is no conflict %q. It may have been applied or discarded already.", name)
+	return errs.New(errs.NotFound, "no_such_conflict", "There is no conflict %q. It may have been applied or discarded already.", name)
 }
 
 // Conflict returns the changes of a conflict. Errors: errs.NotFound; errs.Corrupt.

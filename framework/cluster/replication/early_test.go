@@ -33,7 +33,7 @@ func TestRequestBeforeScan(t *testing.T) {
 	for path, response := range s2.handlers {
 		s2.handlers[path] = func(ctx context.Context, from id.Station, request []byte) (any, error) {
 			a, err := response(ctx, from, request)
-			if path == "/copies/yield" {
+			if path == "/replication/yield" {
 				select {
 				case asked <- struct{}{}:
 				default:

@@ -94,7 +94,8 @@ func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	}
 	for _, at := range replicas {
 		if at.Position.Epoch() > l.Epoch {
-			return errs.New(errs.Unavailable, "object_moves", "The registry of this station has not heard yet who runs the object %q; try again shortly.", object)
+			return errs.New(errs.Unavailable, "object_moving",
+				"The registry of this station has not heard yet who runs the object %q; try again shortly.", object)
 		}
 	}
 	replicas[c.Station] = at
@@ -147,7 +148,8 @@ func (c *Replicator) register(ctx context.Context, object id.Object, l lineage.O
 }
 
 func (c *Replicator) moved(object id.Object) error {
-	return errs.New(errs.Unavailable, "object_moves", "The object %q is moving to another station; try again shortly.", object)
+	return errs.New(errs.Unavailable, "object_moving",
+		"The object %q is moving to another station; try again shortly.", object)
 }
 
 // open lets calls run, unless another station has asked for the object meanwhile.

@@ -244,7 +244,7 @@ func (s *station) Fetch(ctx context.Context, to id.Station, object id.Object, fi
 	}
 	f, r, err := other.disk.ReadFile(ctx, object, file, 0)
 	if err == nil && f.Hash != hash {
-		return nil, errs.New(errs.Unavailable, "other_bytes", "The file has changed.")
+		return nil, errs.New(errs.Unavailable, "hash_mismatch", "The file has changed.")
 	}
 	return r, err
 }

@@ -142,7 +142,7 @@ func (c *Replicator) saveDiverged(ctx context.Context, object id.Object, from id
 
 // errOtherIncarnation is the error of copies of which one has not heard yet that the object was deleted.
 func errOtherIncarnation(object id.Object) error {
-	return errs.New(errs.Unavailable, "other_life", "The object %q was deleted, and not all stations know that yet.", object)
+	return errs.New(errs.Unavailable, "incarnation_mismatch", "The object %q was deleted, and not all stations know that yet.", object)
 }
 
 // storePart stores a part, unless a later home has asked this station to stop.

@@ -91,7 +91,7 @@ func (c *Replicator) catchUpOne(object id.Object) {
 		err = errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", w.epoch)
 	}
 	if err != nil {
-		c.Log.Debug("a copy has not caught up yet", "object", object, "error", err)
+		c.Log.Debug("a replica has not caught up yet", "object", object, "error", err)
 		after := tick
 		if errs.From(err).Code == codeNotHome { // it is about to begin
 			after = yieldTimeout

@@ -279,10 +279,10 @@ func (c *Replicator) Handlers() map[string]cluster.Handler {
 
 // The paths of what stations ask each other.
 const (
-	storePath     = "/copies/commits"
-	positionsPath = "/copies/positions"
-	yieldPath     = "/copies/yield"
-	partPath      = "/copies/part"
+	storePath     = "/replication/commits"
+	positionsPath = "/replication/positions"
+	yieldPath     = "/replication/yield"
+	partPath      = "/replication/part"
 	offerPath     = "/branches/offer"
 	savedPath     = "/branches/file"
 	inventoryPath = "/branches/inventory"

@@ -13,8 +13,8 @@ func TestWaitsForOther(t *testing.T) {
 	n := newNetwork(t, "s1")
 	s1 := n.stations["s1"]
 	n.mu.Lock()
-	response := s1.handlers["/copies/positions"]
-	s1.handlers["/copies/positions"] = func(context.Context, id.Station, []byte) (any, error) { return struct{}{}, nil }
+	response := s1.handlers["/replication/positions"]
+	s1.handlers["/replication/positions"] = func(context.Context, id.Station, []byte) (any, error) { return struct{}{}, nil }
 	n.mu.Unlock()
 	s2 := n.join("s2")
 	n.until("s2 says that it waits for s1", func() bool { return slices.Equal(s2.SyncProgress().Waits, []id.Station{"s1"}) })
@@ -22,7 +22,7 @@ func TestWaitsForOther(t *testing.T) {
 		t.Error("s2 says that it has all")
 	}
 	n.mu.Lock()
-	s1.handlers["/copies/positions"] = response
+	s1.handlers["/replication/positions"] = response
 	n.mu.Unlock()
 	n.until("s2 has all", func() bool { c := s2.SyncProgress(); return c.Done && len(c.Waits) == 0 })
 }

@@ -81,7 +81,7 @@ func (c *Replicator) install(ctx context.Context, epoch uint64, s *snapshot, las
 	position := lineage.Position(last.Position)
 	download := lineage.Replica{Position: position, Sessions: lineage.ParseSessions(last.Runs, position)}
 	if now.at != s.replaces || !download.Contains(s.includes) {
-		return errs.New(errs.Unavailable, "", "The history of the object %q changed while it was being copied.", object)
+		return errs.New(errs.Unavailable, "", "The history of the object %q changed during replication.", object)
 	}
 	err = c.resetLocked(ctx, object)
 	if err != nil {

@@ -29,7 +29,8 @@ const (
 func (c *Replicator) store(ctx context.Context, from id.Station, request []byte) (any, error) {
 	commits, err := kernelside.DecodeCommits(request)
 	if err != nil {
-		return nil, errs.Wrap(errs.Invalid, "copies.store", err, "The station does not understand the commits of %q; do they run the same version?", from)
+		return nil, errs.Wrap(errs.Invalid, "replication.store", err,
+			"The station does not understand the commits of %q; do they run the same version?", from)
 	}
 	byObject := map[id.Object][]storage.Commit{}
 	for _, commit := range commits {

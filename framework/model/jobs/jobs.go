@@ -23,23 +23,23 @@ const End = "\x01"
 // Last stands behind the keys of all jobs: a storage.StateQuery after it leaves them out.
 const Last = Reserved + "\U0010FFFF"
 
-// FailedOnly is when an object is due that has no other jobs than those that failed for good: at the end of the year 9999. So
+// FailedOnly is when an object is due that has no other jobs than those that failed permanently: at the end of the year 9999. So
 // it never acts, and a list of objects shows that it has something to look at.
 const FailedOnly = 253_402_300_799_000_000
 
-// FailedPrefix begins the keys of jobs that failed for good.
+// FailedPrefix begins the keys of jobs that failed permanently.
 const FailedPrefix = Reserved + gaveUp
 
 // Job is something that an object does later. Its key in the object's state begins with the time when it is due, so the first
-// reserved key is what is due next. Those that failed for good stand behind.
+// reserved key is what is due next. Those that failed permanently stand behind.
 type Job struct {
 	Due    time.Time `json:"-"`
 	Name   string    `json:"-"` // that the script gave it, or an id; of a schedule its text
-	GaveUp bool      `json:"-"` // it failed for good at Due
+	GaveUp bool      `json:"-"` // it failed permanently at Due
 
 	Schedule *Schedule          `json:"schedule,omitempty"` // nil for a job that runs once
 	Send     *outgoing.Request  `json:"send,omitempty"`     // is sent first, and Run gets the answer
-	Lost     string             `json:"lost,omitempty"`     // why Send failed for good, if there is an Answer
+	Lost     string             `json:"lost,omitempty"`     // why Send failed permanently, if there is an Answer
 	Mail     *outgoing.Mail     `json:"mail,omitempty"`     // is sent
 	Answer   *outgoing.Response `json:"answer,omitempty"`   // to Send
 	Run      string             `json:"run,omitempty"`      // the global function
@@ -121,7 +121,7 @@ func behindTime(key string) string {
 
 const timeLength = len("2006-01-02T15:04:05.000000Z")
 
-// DueOf gives when the job of a key is due, in microseconds since 1970: FailedOnly if it failed for good, 0 for any other key.
+// DueOf gives when the job of a key is due, in microseconds since 1970: FailedOnly if it failed permanently, 0 for any other key.
 // A job of 1970 is due at the first time that says no more than that, see storage.Held.
 func DueOf(key string) uint64 {
 	if strings.HasPrefix(key, FailedPrefix) {
@@ -175,7 +175,7 @@ func (j Job) PlannedAhead(now time.Time) bool {
 	return j.Killed == 0 && j.Due.After(latest)
 }
 
-// Again gives the job as it goes on after an attempt has failed: it waits for wait at least, or has failed for good. A schedule is
+// Again gives the job as it goes on after an attempt has failed: it waits for wait at least, or has failed permanently. A schedule is
 // tried again after as long as it has failed, up to an hour, if that is before its next time.
 func (j Job) Again(now time.Time, why string, wait time.Duration) Job {
 	if j.Schedule != nil {
@@ -227,7 +227,7 @@ func (j Job) GiveUp(now time.Time, why string) Job {
 // maxAnswer is the most bytes of an answer that a job keeps for its function.
 const maxAnswer = 256 << 10
 
-// Answered gives the job as it goes on after its request was sent; nil if it is over. It sends again, or has failed for good. If
+// Answered gives the job as it goes on after its request was sent; nil if it is over. It sends again, or has failed permanently. If
 // there is a function for the answer, the job runs that with the last one, as any job runs its function.
 func (j Job) Answered(now time.Time, r outgoing.Response) *Job {
 	why := r.Failure()
@@ -250,7 +250,7 @@ func (j Job) Answered(now time.Time, r outgoing.Response) *Job {
 	return &j
 }
 
-// Ran gives what is left of a job whose function has run; nil for nothing. A schedule goes on. A request that failed for good stays
+// Ran gives what is left of a job whose function has run; nil for nothing. A schedule goes on. A request that failed permanently stays
 // listed, whatever the function has made of the answer.
 func (j Job) Ran(now time.Time) *Job {
 	if j.Schedule != nil {
@@ -282,7 +282,7 @@ func (j Job) Argument() []byte {
 const mostKills = 5
 
 // Interrupted gives the job as it goes on after the station was killed while it ran. It may have had no part in that, so it
-// runs again. But a job that does it each time has failed for good, and a schedule waits for a later time.
+// runs again. But a job that does it each time has failed permanently, and a schedule waits for a later time.
 func (j Job) Interrupted(now time.Time) Job {
 	switch j.Killed++; {
 	case j.Killed < mostKills:

@@ -187,7 +187,7 @@ func (w *world) want(messages ...string) {
 
 const (
 	shopFails = "s1: The object shop has errors."
-	isWell    = "s1: What was bad is well again."
+	isWell    = "s1: Resolved: no critical problems remain."
 )
 
 // TestAlerts: people hear once that something is bad, and once that it is well again, by mail and at a URL.

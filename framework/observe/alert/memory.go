@@ -76,7 +76,10 @@ func (m Memory) judge(now time.Time, s *health.Summary) (next Memory, news *mess
 	}
 	switch {
 	case len(fresh) > 0 && (m.Alarmed.IsZero() || now.Sub(m.Alarmed) >= between):
-		news = &message{title: health.Sentence(fresh), text: list(fresh, s.Others) + "\nYou hear again when all of this is well, or when something else turns bad."}
+		news = &message{
+			title: health.Sentence(fresh),
+			text:  list(fresh, s.Others) + "\nYou will be notified when this is resolved, or if another problem becomes critical.",
+		}
 		if len(fresh) == len(s.Reasons) {
 			news.title = s.Sentence // which counts the others, too
 		}
@@ -84,9 +87,9 @@ func (m Memory) judge(now time.Time, s *health.Summary) (next Memory, news *mess
 			news.about = append(news.about, keyOf(&fresh[i]))
 		}
 	case !m.Alarmed.IsZero() && len(next.Troubles) == 0:
-		news = &message{title: "What was bad is well again."}
+		news = &message{title: "Resolved: no critical problems remain."}
 		if len(rest) > 0 {
-			news.text = "Look at this some time:\n" + list(rest, 0)
+			news.text = "Remaining warnings:\n" + list(rest, 0)
 		}
 	}
 	return next, news

@@ -23,10 +23,10 @@ type Check struct {
 
 // What is checked.
 const (
-	CheckPlugins  = "plugins"  // all are up and well
-	CheckStorage  = "storage"  // it takes changes
-	CheckRegistry = "registry" // it takes changes: of source versions, and in a cluster of its members
-	CheckCopies   = "copies"   // the station has copied all that the others had when it started
+	CheckPlugins  = "plugins"     // all are up and well
+	CheckStorage  = "storage"     // it takes changes
+	CheckRegistry = "registry"    // it takes changes: of source versions, and in a cluster of its members
+	CheckCopies   = "replication" // the station has caught up with its peers since it started
 )
 
 // Ready gives nil where the station answers calls, else errs.Unavailable (not_ready) that says

@@ -19,9 +19,9 @@ type Grade string
 
 // The grades.
 const (
-	Well    Grade = "well"
-	Warning Grade = "warning" // somebody should look at it some time
-	Bad     Grade = "bad"     // calls or jobs fail, or will soon
+	Well    Grade = "ok"
+	Warning Grade = "warning"  // somebody should look at it some time
+	Bad     Grade = "critical" // calls or jobs fail, or will soon
 )
 
 // Reason is one thing that is not well.
@@ -49,16 +49,16 @@ type ReasonKind string
 
 // The kinds, the worst first.
 const (
-	ReasonPlugin     ReasonKind = "plugin"     // is down or not well
-	ReasonDisk       ReasonKind = "disk"       // has little room
-	ReasonStation    ReasonKind = "station"    // does not answer
-	ReasonCluster    ReasonKind = "cluster"    // has no leader, or a station takes no full part in it
-	ReasonErrors     ReasonKind = "errors"     // calls of an object fail
-	ReasonJobs       ReasonKind = "jobs"       // of an object have failed for good
-	ReasonMails      ReasonKind = "mails"      // of an object were refused by the station
-	ReasonWaiting    ReasonKind = "waiting"    // calls of an object wait for long
-	ReasonEarlier    ReasonKind = "earlier"    // calls of an object failed within a day, but not now
-	ReasonScript     ReasonKind = "script"     // an object does not run what its file holds
-	ReasonCopies     ReasonKind = "copies"     // of a station are behind
-	ReasonProcessors ReasonKind = "processors" // of a station have no time left
+	ReasonPlugin     ReasonKind = "plugin"      // is down or not well
+	ReasonDisk       ReasonKind = "disk"        // has little room
+	ReasonStation    ReasonKind = "station"     // does not answer
+	ReasonCluster    ReasonKind = "cluster"     // has no leader, or a station takes no full part in it
+	ReasonErrors     ReasonKind = "errors"      // calls of an object fail
+	ReasonJobs       ReasonKind = "jobs"        // of an object have failed permanently
+	ReasonMails      ReasonKind = "email"       // the station refused to send an object's emails
+	ReasonWaiting    ReasonKind = "waiting"     // calls of an object wait for long
+	ReasonEarlier    ReasonKind = "past_errors" // calls of an object failed within a day, but not now
+	ReasonScript     ReasonKind = "script"      // an object does not run what its file holds
+	ReasonCopies     ReasonKind = "replication" // a station's replicas are behind
+	ReasonProcessors ReasonKind = "cpu"         // a station's CPUs are saturated
 )

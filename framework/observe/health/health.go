@@ -55,7 +55,7 @@ func state(p *pluginhost.Status) string {
 	if p.PID == 0 {
 		return "down"
 	}
-	return "not well"
+	return "unhealthy"
 }
 
 // Ended ends a text that may have no end.

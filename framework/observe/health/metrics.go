@@ -31,9 +31,9 @@ func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger,
 			up = 1
 		}
 		if r.Err != nil {
-			log.Debug("a plugin reports no figures", "kind", kind, "plugin", name, "error", r.Err)
+			log.Debug("cannot collect a plugin's metrics", "kind", kind, "plugin", name, "error", r.Err)
 		}
-		page.Gauge("station_plugin_up", "Whether a plugin is well and has answered.", up, "kind", kind, "plugin", name)
+		page.Gauge("station_plugin_up", "Whether a plugin is healthy and responding.", up, "kind", kind, "plugin", name)
 		page.Counter("station_plugin_restarts_total", "How often a plugin was started again, in vain too.", float64(s.Restarts), "kind", kind, "plugin", name)
 		for j := range r.Figures {
 			page.Figure("station_"+kind+"_"+r.Figures[j].Name, &r.Figures[j], "plugin", name)
@@ -49,7 +49,7 @@ func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger,
 func showProcess(ctx context.Context, page *metrics.Page, name string, pid int, r plugin.Runtime) {
 	p := process.Process{Pid: int32(pid)}
 	if t, err := p.TimesWithContext(ctx); err == nil {
-		page.Counter("station_process_cpu_seconds_total", "Processor time of a process of the station.", t.User+t.System, "process", name)
+		page.Counter("station_process_cpu_seconds_total", "CPU time used by a station process.", t.User+t.System, "process", name)
 	}
 	if m, err := p.MemoryInfoWithContext(ctx); err == nil {
 		page.Gauge("station_process_resident_memory_bytes", "Bytes of memory that a process has.", float64(m.RSS), "process", name)

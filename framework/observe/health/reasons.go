@@ -58,7 +58,7 @@ func BusyReasons(since time.Time) []Reason {
 	}
 	return []Reason{{
 		Kind: ReasonProcessors, Grade: Warning, Since: since,
-		Problem: fmt.Sprintf("The processors of the machine have been busy for %s, so calls take longer.", Duration(time.Since(since))),
+		Problem: fmt.Sprintf("CPU usage has been high for %s, so calls are slower.", Duration(time.Since(since))),
 		Advice:  `"station top --sort busy" says which objects are called most.`,
 	}}
 }
@@ -97,9 +97,9 @@ func ErrorsAdvice(object id.Object) string {
 
 // MailReason says when the station refused mails of an object, and why the last one.
 func MailReason(object id.Object, count uint64, first, last, now time.Time, why string) Reason {
-	failed := fmt.Sprintf("A mail of %s was not sent", object)
+	failed := fmt.Sprintf("An email from %s was not sent", object)
 	if count > 1 {
-		failed = fmt.Sprintf("%d mails of %s were not sent", count, object)
+		failed = fmt.Sprintf("%d emails from %s were not sent", count, object)
 	}
 	return Reason{
 		Kind: ReasonMails, Grade: Warning, Object: object, Since: first, Weight: count,

@@ -15,18 +15,18 @@ var phrases = []struct {
 	kind      ReasonKind
 	one, many string
 }{
-	{ReasonPlugin, "a plugin of %s is not well", "plugins of %d stations are not well"},
+	{ReasonPlugin, "a plugin on %s is unhealthy", "plugins on %d stations are unhealthy"},
 	{ReasonDisk, "the disk of %s is almost full", "the disks of %d stations are almost full"},
 	{ReasonStation, "the station %s does not answer", "%d stations do not answer"},
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
-	{ReasonJobs, "a job of %s has failed for good", "jobs of %d objects have failed for good"},
-	{ReasonMails, "mails of %s were not sent", "mails of %d objects were not sent"},
+	{ReasonJobs, "a job of %s has failed permanently", "jobs of %d objects have failed permanently"},
+	{ReasonMails, "emails from %s were not sent", "emails from %d objects were not sent"},
 	{ReasonWaiting, "calls of %s wait for long", "calls of %d objects wait for long"},
 	{ReasonEarlier, "the object %s had errors", "%d objects had errors"},
 	{ReasonScript, "the object %s does not run what its file holds", "%d objects do not run what their files hold"},
-	{ReasonCopies, "the copies on %s are behind", "the copies on %d stations are behind"},
-	{ReasonProcessors, "the processors of %s are busy", "the processors of %d stations are busy"},
+	{ReasonCopies, "the replicas on %s are behind", "the replicas on %d stations are behind"},
+	{ReasonProcessors, "CPU usage on %s is high", "CPU usage on %d stations is high"},
 }
 
 // mostPhrases is how many a sentence has.
@@ -47,7 +47,7 @@ func Summarize(reasons []Reason) Summary {
 		return again
 	})
 	if len(reasons) == 0 {
-		return Summary{Grade: Well, Sentence: "All is well."}
+		return Summary{Grade: Well, Sentence: "No problems found."}
 	}
 	listed := min(len(reasons), mostReasons)
 	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}

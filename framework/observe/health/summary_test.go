@@ -21,14 +21,14 @@ func TestSentence(t *testing.T) {
 		grade   Grade
 		want    string
 	}{
-		{nil, Well, "All is well."},
+		{nil, Well, "No problems found."},
 		{[]Reason{disk}, Warning, "The disk of s1 is almost full."},
 		{[]Reason{disk, news, gone, shop}, Bad, "The station s2 does not answer, 2 objects have errors and the disk of s1 is almost full."},
 		{[]Reason{shop, about(ReasonErrors, Warning, "shop", "s2")}, Bad, "The object shop has errors."}, // it has moved
 		{[]Reason{about(ReasonEarlier, Warning, "news", "s2"), news}, Warning, "The object news has errors."},
 		{
 			[]Reason{disk, shop, gone, about(ReasonJobs, Bad, "shop", "s1")}, Bad,
-			"The station s2 does not answer, the object shop has errors, a job of shop has failed for good and more is wrong.",
+			"The station s2 does not answer, the object shop has errors, a job of shop has failed permanently and more is wrong.",
 		},
 		{[]Reason{about("new", Warning, "", "s3")}, Warning, "There is a problem with s3."},
 	} {
@@ -91,7 +91,7 @@ func TestEarlier(t *testing.T) {
 func TestMailReason(t *testing.T) {
 	now := time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)
 	r := MailReason("shop", 870, now.Add(-10*time.Hour), now.Add(-5*time.Hour), now, "too many: send it later")
-	if want := "870 mails of shop were not sent since yesterday at 22:00, the last one today at 03:00 UTC: too many: send it later."; r.Problem != want {
+	if want := "870 emails from shop were not sent since yesterday at 22:00, the last one today at 03:00 UTC: too many: send it later."; r.Problem != want {
 		t.Errorf("%s\nwant %s", r.Problem, want)
 	}
 }

@@ -168,7 +168,8 @@ func (c *Calls) RepeatLive(l *List, requestID, as string, insists bool) (model.C
 		if i := slices.IndexFunc(all, func(c call) bool { return c.RequestID == was.as }); i >= 0 {
 			ended = fmt.Sprintf(" (status %d)", all[i].Status)
 		}
-		return model.Call{}, errs.New(errs.Conflict, "repeated", "The call %s was repeated for real at %s, as %s%s, and is made once more only if you insist.",
+		return model.Call{}, errs.New(errs.Conflict, "already_replayed",
+			"The call %s was already replayed at %s, as %s%s. Replaying it again must be forced.",
 			requestID, was.at.UTC().Format(time.RFC3339), was.as, ended)
 	case k.warning != "":
 		return model.Call{}, errs.New(errs.Conflict, "side_effects",
@@ -195,7 +196,7 @@ func (c *Calls) find(l *List, requestID string) (*kept, error) {
 		case why == "" && (found == nil || old.kept.repeated.Load() == nil):
 			found = old.kept
 		case why != "" && errs.Is(err, errs.NotFound):
-			err = errs.New(errs.Conflict, "not_kept", "The call %s cannot be repeated: %s", requestID, why)
+			err = errs.New(errs.Conflict, "not_replayable", "The call %s cannot be replayed: %s", requestID, why)
 		}
 	}
 	if found == nil {

@@ -26,18 +26,26 @@ var stationSettings = plugin.Schema{
 	},
 	{
 		Name: "smtp", Type: plugin.String,
-		Doc: "The server that sends the mails of scripts, such as smtp://user:password@smtp.example.com:587. As it has a password, rather set the variable STATION_SMTP.",
+		Doc: "The SMTP server for outgoing email, such as smtp://user:password@smtp.example.com:587. " +
+			"Prefer the variable STATION_SMTP, because the URL contains a password.",
 	},
-	{Name: "mail_from", Type: plugin.String, Doc: "The sender of these mails, such as Shop <shop@example.com>."},
-	{Name: "mails_per_hour", Type: plugin.Integer, Default: "100", Min: 1, Max: 1_000_000, Doc: "How many mails an object may send in an hour. A mail to five people counts as five."},
+	{Name: "mail_from", Type: plugin.String, Doc: "The sender of outgoing email, such as Shop <shop@example.com>."},
+	{
+		Name:    "emails_per_hour",
+		Type:    plugin.Integer,
+		Default: "100",
+		Min:     1,
+		Max:     1_000_000,
+		Doc:     "How many emails an object may send per hour. An email to five recipients counts as five.",
+	},
 	{
 		Name: "alerts", Type: plugin.List, Default: "[]",
-		Doc: "Who hears when something turns bad, and when all is well again: mail addresses, and URLs of chats that take webhooks, such as " +
+		Doc: "Email addresses and webhook URLs to notify when a problem becomes critical and when it is resolved, such as " +
 			"[\"ann@example.com\", \"https://hooks.slack.com/services/…\"]. As such a URL is a secret, rather set the variable STATION_ALERTS.",
 	},
 	{
 		Name: "no_jobs", Type: plugin.Bool, Default: "false",
-		Doc: "Objects do not act by themselves: no job runs, and no request or mail leaves. For a copy of a station's data that you only want to look at.",
+		Doc: "Run no jobs, and send no requests or emails. Use this to inspect a copy of a station's data.",
 	},
 	{
 		Name: "cluster_listen", Type: plugin.String,
@@ -167,7 +175,7 @@ var Overrides = []Overridable{
 	{Setting: "outgoing", Variable: "STATION_OUTGOING", Flag: "outgoing", List: true, target: forStation},
 	{Setting: "smtp", Variable: "STATION_SMTP", target: forStation}, // others on the machine see flags
 	{Setting: "mail_from", Variable: "STATION_MAIL_FROM", target: forStation},
-	{Setting: "mails_per_hour", Variable: "STATION_MAILS_PER_HOUR", target: forStation},
+	{Setting: "emails_per_hour", Variable: "STATION_EMAILS_PER_HOUR", target: forStation},
 	{Setting: "alerts", Variable: "STATION_ALERTS", List: true, target: forStation}, // as for smtp
 	{Setting: "no_jobs", Variable: "STATION_NO_JOBS", Flag: "no-jobs", target: forStation},
 	{Setting: "cluster_listen", Variable: "STATION_CLUSTER_LISTEN", Flag: "cluster-listen", target: forStation},

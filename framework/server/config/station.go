@@ -67,7 +67,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 // outgoing reads what scripts may send, and where to.
 func (b *block) outgoing() outgoing.Settings {
 	s := outgoing.Settings{Allow: b.list("outgoing"), SMTP: b.text("smtp"), MailFrom: b.text("mail_from")}
-	s.MailRate, _ = strconv.Atoi(b.text("mails_per_hour")) // which plugin.Option.Check has read
+	s.MailRate, _ = strconv.Atoi(b.text("emails_per_hour")) // which plugin.Option.Check has read
 	if _, err := outgoing.New(s); err != nil {
 		b.fault(b.given["outgoing"], "The option %v.", err)
 	}
@@ -75,7 +75,7 @@ func (b *block) outgoing() outgoing.Settings {
 		if err := outgoing.CheckServer(s.SMTP); err != nil {
 			b.fault(b.given["smtp"], "The option smtp %v.", err)
 		} else if s.MailFrom == "" {
-			b.fault(b.given["smtp"], "The option smtp needs mail_from beside it, the sender of the mails, such as \"Shop <shop@example.com>\".")
+			b.fault(b.given["smtp"], "The option smtp also needs the sender in mail_from, such as \"Shop <shop@example.com>\".")
 		}
 	}
 	if s.MailFrom != "" {
@@ -98,9 +98,9 @@ func (b *block) alerts() []string {
 			continue
 		}
 		if outgoing.CheckSender(to) != nil {
-			b.fault(b.given["alerts"], "The text at place %d of the option alerts is neither a mail address, such as ann@example.com, nor a URL.", i+1)
+			b.fault(b.given["alerts"], "Item %d of the option alerts is neither an email address, such as ann@example.com, nor a URL.", i+1)
 		} else if b.text("smtp") == "" {
-			b.fault(b.given["alerts"], "The option alerts has the mail address %s, and needs smtp and mail_from to send mails.", cut(to))
+			b.fault(b.given["alerts"], "The option alerts contains the email address %s, so smtp and mail_from must be set.", cut(to))
 		}
 	}
 	return list

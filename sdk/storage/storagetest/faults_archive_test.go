@@ -55,7 +55,7 @@ type jammed struct {
 
 func (f *jammed) Import(ctx context.Context, o id.Object, r io.Reader) (storage.ObjectInfo, error) {
 	if f.runs[o] {
-		return storage.ObjectInfo{}, errs.New(errs.Conflict, "import_runs", "Object %q is being imported.", o)
+		return storage.ObjectInfo{}, errs.New(errs.Conflict, "import_in_progress", "Object %q is being imported.", o)
 	}
 	i, err := f.Storage.Import(ctx, o, r)
 	if err != nil {

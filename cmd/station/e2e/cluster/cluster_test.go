@@ -190,7 +190,7 @@ func TestClusterPage(t *testing.T) {
 		}
 	}
 	p.run(one, "station drain station2 --undo")
-	if out := p.run(one, "station aside ls"); strings.Count(out, "\n") != 1 {
+	if out := p.run(one, "station conflicts ls"); strings.Count(out, "\n") != 1 {
 		t.Errorf("changes were set aside: %s", out)
 	}
 

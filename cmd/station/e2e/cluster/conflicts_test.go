@@ -49,17 +49,17 @@ func TestAside(t *testing.T) {
 		t.Fatalf("%s counts %d after %d", object, after, before)
 	}
 
-	if out := run("station aside ls -o tsv"); !strings.HasSuffix(out, fmt.Sprintf("\n%s\t%s\tstation9\t%s\n", change, object, home.ID)) {
-		t.Errorf("station aside ls: %s", out)
+	if out := run("station conflicts ls -o tsv"); !strings.HasSuffix(out, fmt.Sprintf("\n%s\t%s\tstation9\t%s\n", change, object, home.ID)) {
+		t.Errorf("station conflicts ls: %s", out)
 	}
-	if out := run("station aside show " + change); !strings.Contains(out, fmt.Sprintf(`"state":{"count":%d}`, before)) {
-		t.Errorf("station aside show: %s", out)
+	if out := run("station conflicts show " + change); !strings.Contains(out, fmt.Sprintf(`"state":{"count":%d}`, before)) {
+		t.Errorf("station conflicts show: %s", out)
 	}
-	run("station aside apply --yes " + change)
+	run("station conflicts apply --yes " + change)
 	if got := post(c, 0, object).Count; got != before+1 {
 		t.Errorf("%s has %d, and the changes that were applied had %d before that call", object, got, before)
 	}
-	if out := run("station aside ls -o tsv"); strings.Count(out, "\n") != 1 {
+	if out := run("station conflicts ls -o tsv"); strings.Count(out, "\n") != 1 {
 		t.Errorf("what was applied is still aside: %s", out)
 	}
 	if a := c.Request(http.MethodGet, other, "/cluster/aside?change="+change, ""); a.Status != http.StatusNotFound {
@@ -67,7 +67,7 @@ func TestAside(t *testing.T) {
 	}
 	second := object + ".station9.1-4"
 	create(second)
-	run("station aside discard --yes " + second)
+	run("station conflicts discard --yes " + second)
 	for _, m := range c.Members {
 		stationtest.Until(t, m.ID+" deletes the resolved conflicts", func() bool {
 			files, err := filepath.Glob(filepath.Join(m.Dir, "data", "cluster", "aside", "*.tar"))

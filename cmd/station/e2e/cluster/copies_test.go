@@ -104,14 +104,14 @@ func (k *callers) answered() int {
 	return len(k.counted)
 }
 
-// stop ends the calls, and reports those that failed for good.
+// stop ends the calls, and reports those that failed permanently.
 func (k *callers) stop(t *testing.T) {
 	t.Helper()
 	k.stopped.Store(true)
 	k.all.Wait()
 	t.Logf("%d calls were answered, %d may have run; the longest took %v", len(k.counted), len(k.unknown), k.longest.Round(time.Millisecond))
 	if len(k.failed) > 0 {
-		t.Errorf("%d calls failed for good, such as %s", len(k.failed), k.failed[0])
+		t.Errorf("%d calls failed permanently, such as %s", len(k.failed), k.failed[0])
 	}
 }
 
@@ -164,13 +164,13 @@ func copying(c *stationtest.Cluster, t *testing.T, m *stationtest.Member) (lag t
 		name, text, _ := strings.Cut(line, "} ")
 		value, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
 		switch {
-		case strings.HasPrefix(name, "station_copy_lag_seconds{") && err == nil:
+		case strings.HasPrefix(name, "station_replication_lag_seconds{") && err == nil:
 			lag = max(lag, time.Duration(value*float64(time.Second)))
-		case strings.HasPrefix(name, "station_copy_queue_bytes{") && err == nil:
+		case strings.HasPrefix(name, "station_replication_queue_bytes{") && err == nil:
 			waiting = max(waiting, int(value))
 		}
 	}
-	if !strings.Contains(a.Body, "station_copy_lag_seconds{") {
+	if !strings.Contains(a.Body, "station_replication_lag_seconds{") {
 		t.Fatalf("/metrics does not say how far copies are: %d %.300s", a.Status, a.Body)
 	}
 	return lag, waiting

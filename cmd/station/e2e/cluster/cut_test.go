@@ -62,7 +62,7 @@ func part(t *testing.T, c *stationtest.Cluster) {
 		}
 	}
 	if out := stationRow(c, t, &stationtest.Station{Process: others[0].Process, T: t}, "aside ls -o tsv"); !strings.Contains(out, "\t"+same+"\t"+lone.ID+"\t") || strings.Contains(out, apart) {
-		t.Errorf("station aside ls: %s", out)
+		t.Errorf("station conflicts ls: %s", out)
 	}
 }
 

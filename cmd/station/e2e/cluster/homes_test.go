@@ -152,7 +152,7 @@ func joinBesideData(t *testing.T, c *stationtest.Cluster) {
 	stationtest.Until(t, "the new station is ready", func() bool { return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK })
 	t.Logf("a station has joined beside %d keys and %d log entries in %v", *clusterKeys, *clusterEntries, time.Since(began).Round(time.Millisecond))
 	stationtest.Until(t, "its log says how much it has copied", func() bool {
-		return strings.Contains(m.Logs.String(), "the station has copied all that the others had")
+		return strings.Contains(m.Logs.String(), "the station has caught up with its peers")
 	})
 	k.stop(t)
 	w.stop(t)

@@ -233,7 +233,7 @@ func sources() []badRequest {
 		return requestOf("PUT", "/objects/target?source=true", body, headers...)
 	}
 	all := byCode("source", map[string][]string{
-		"no_code":          {`{}`, `{"cod":"x"}`, `{"code":null}`, `{"CODE":"x"}`, `{"Code":"x"}`},
+		"missing_code":     {`{}`, `{"cod":"x"}`, `{"code":null}`, `{"CODE":"x"}`, `{"Code":"x"}`},
 		"bad_json":         {`{"code":1}`, `{"code":["x"]}`, `{"code":{}}`, `{"code":true}`, `[]`, `["code"]`, `{"code":"x"`, `{"code":"x"}}`, `{"code":"x"} {}`, `{"code":"x",}`, `{code:"x"}`, `{'code':'x'}`, `{"code":"x","author":1}`, `{"code":"x","message":{}}`, `{"code":"x","files":[]}`, `{"code":"x","files":{"a":1}}`, "{\"code\":\"\xff\"}", "{\"code\":\"a\nb\"}", `{"code":"\x"}`, `{"code":"\u12"}`, strings.Repeat(`{"code":`, 20_000), `{"code":` + strings.Repeat("[", 20_000)},
 		"not_embedded":     {`{"code":"function GET() end","files":{"a.html":"a"}}`, `{"code":"return embed 'lib/a.css'","files":{"lib/a.css":"a"}}`},
 		"bad_version_text": {`{"code":"x","author":"` + strings.Repeat("a", 257) + `"}`, `{"code":"x","message":"` + strings.Repeat("m", 4097) + `"}`},
@@ -268,13 +268,13 @@ func sources() []badRequest {
 		bad("an old version", put(`{"code":"function GET() end"}`, "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
 		bad("a change of what is not there", requestOf("PUT", "/objects/absent?source=true", `{"code":"function GET() end"}`, "If-Match: *"), 412, "precondition_failed"),
 		bad("a source under a bad id", requestOf("PUT", "/objects/..%2fevil?source=true", `{"code":"function GET() end"}`), 400, "bad_object_id"),
-		bad("a source under an id of a module", requestOf("PUT", "/objects/lib_x?source=true", `{"code":"return {}"}`), 409, "module"),
+		bad("a source under an id of a module", requestOf("PUT", "/objects/lib_x?source=true", `{"code":"return {}"}`), 409, "module_conflict"),
 		bad("a source for another station", requestOf("PUT", "/objects/target@elsewhere?source=true", `{"code":"function GET() end"}`), 404, "no_such_station"),
 		bad("a source with a foreign parameter", requestOf("PUT", "/objects/target?source=true&force=true", `{"code":"function GET() end"}`), 400, "unknown_parameter"),
 		bad("a path for a script that has another", put(`{"code":"function GET() end","path":"tar/get.lua"}`), 400, "bad_path"),
 		bad("a draft that does not load", requestOf("POST", "/objects/target?test=true", `{"code":"function GET("}`), 422, "source_invalid"),
 		bad("a draft under a bad id", requestOf("POST", "/objects/..%2fevil?test=true", `{"code":"function GET() end"}`), 400, "bad_object_id"),
-		bad("a draft of a module", requestOf("POST", "/objects/lib_x?test=true", `{"code":"return {}"}`), 409, "module"),
+		bad("a draft of a module", requestOf("POST", "/objects/lib_x?test=true", `{"code":"return {}"}`), 409, "module_conflict"),
 		bad("a draft as text", requestOf("POST", "/objects/target?test=true", "function GET() end"), 415, "unsupported_content_type"),
 		bad("POST of a source", requestOf("POST", "/objects/target?source=true", `{"code":"function GET() end"}`), 405, "method_not_allowed"),
 		bad("a deletion of an old version", requestOf("DELETE", "/objects/target?object=true", "", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),

@@ -49,7 +49,7 @@ func TestProcessors(t *testing.T) {
 
 func awaitProcessors(s *stationtest.Station, c *http.Client, want int) {
 	s.T.Helper()
-	line := fmt.Sprintf("\nstation_processors %d\n", want)
+	line := fmt.Sprintf("\nstation_cpus %d\n", want)
 	for limit := time.Now().Add(stationtest.Patience); !strings.Contains(stationtest.Get(s.T.Context(), c, s.URL+"/metrics").Body, line); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(limit) {
 			s.T.Fatalf("/metrics never had %q", line)

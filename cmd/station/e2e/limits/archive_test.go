@@ -185,7 +185,7 @@ func importRuns(s *stationtest.Station, c *http.Client, object string) bool {
 	}
 	defer func() { _ = res.Body.Close() }() // it is read to its end
 	b, err := io.ReadAll(res.Body)
-	return err == nil && strings.Contains(string(b), "import_runs")
+	return err == nil && strings.Contains(string(b), "import_in_progress")
 }
 
 // TestLargeArchive exports an object with ten large files into an import of the same

@@ -66,7 +66,7 @@ func showCall(r *cli.Rows, o object) {
 	}
 	for _, row := range [][2]string{
 		{"began", "began"}, {"request id", "request_id"}, {"method", "method"}, {"path", "path"}, {"status", "status"}, {"error", "error"}, {"code", "code"}, {"ms", "duration_ms"},
-		{"version", "source_version"}, {"caller", "caller"}, {"calling object", "caller_object_id"}, {"can be repeated", "repeatable"}, {"because", "not_repeatable"}, {"repeated as", "repeated_as"},
+		{"version", "source_version"}, {"caller", "caller"}, {"calling object", "caller_object_id"}, {"can be replayed", "repeatable"}, {"because", "not_repeatable"}, {"replayed as", "repeated_as"},
 		{"call id", "call_id"}, {"warning", "replay_warning"},
 	} {
 		add(row[0], cell("", o[row[1]]))

@@ -28,7 +28,7 @@ var clusterCommands = []command{
 
 var memberCommands = []command{
 	{"members", "output", func(c *call) error {
-		return c.list("/cluster/stations", "stations", "id=station_id address=cluster_address active=is_active leader=is_master voter=is_voter version homes drained=is_drained copying=is_copying lag=lag_seconds")
+		return c.list("/cluster/stations", "stations", "id=station_id address=cluster_address active=is_active leader=is_master voter=is_voter version homes drained=is_drained syncing=is_copying lag=lag_seconds")
 	}},
 	{"move", "", func(c *call) error {
 		return c.post(c.arg(0), "/cluster/migrate", map[string]string{"object_id": c.arg(0), "to_station": c.arg(1)})
@@ -36,7 +36,7 @@ var memberCommands = []command{
 	{"drain", "undo", drain},
 }
 
-var asideCommands = []command{
+var conflictCommands = []command{
 	{"ls", "output", func(c *call) error {
 		return c.list("/cluster/aside", "changes", "id=change_id object=object_id from=from_station kept_at=station_id")
 	}},
@@ -49,7 +49,7 @@ var asideCommands = []command{
 		return c.post(object, "/cluster/aside", map[string]string{"change_id": c.arg(0)})
 	}},
 	{"discard", "yes", func(c *call) error {
-		if err := c.confirm("Delete these changes for good?"); err != nil {
+		if err := c.confirm("Permanently discard the changes in this conflict?"); err != nil {
 			return err
 		}
 		return c.change(c.arg(0), request{method: http.MethodDelete, path: query("/cluster/aside", "change", c.arg(0))})
@@ -139,7 +139,9 @@ func (c *call) joinToken() (string, error) {
 }
 
 func recoverCluster(c *call) error {
-	if err := c.confirm("Are most voters lost for good? This station will decide alone, and what only they knew is gone. Go on?"); err != nil {
+	const question = "Are most voters permanently lost? " +
+		"This station becomes the only voter, and changes that only they had are lost. Continue?"
+	if err := c.confirm(question); err != nil {
 		return err
 	}
 	if err := c.do(request{method: http.MethodPost, path: "/cluster/recover"}, new(struct{})); err != nil {

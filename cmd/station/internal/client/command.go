@@ -34,7 +34,7 @@ func Commands(own Locate) []*cobra.Command {
 		cli.Group("state", "Look at the state of an object, or change it", build(own, stateCommands)...),
 		cli.Group("files", "Look at the files of an object, or change them", build(own, filesCommands)...),
 		cli.Group("cluster", "Found or mend a cluster of stations", build(own, clusterCommands)...),
-		cli.Group("aside", "See and make changes that the cluster has set aside", build(own, asideCommands)...),
+		cli.Group("conflicts", "List and resolve replication conflicts", build(own, conflictCommands)...),
 		cli.Group("plugin", "See the plugins of a station", build(own, pluginCommands)...),
 	)
 }
@@ -64,7 +64,7 @@ func flags() *pflag.FlagSet {
 	cli.OutputFlag(f)
 	f.String("config", "", "file with the station's settings, which name its data folder")
 	f.BoolP("yes", "y", false, "do not ask")
-	f.Bool("force", false, "replace a file that exists; with --live, repeat a call once more")
+	f.Bool("force", false, "overwrite an existing file; with --live, replay a call again")
 	f.Uint16P("limit", "n", 0, "at most so many, the newest; 0 for all")
 	f.Bool("text", false, "the value is a text, written without the quotes and escapes of JSON")
 	f.String("type", "", "content `type` of the file, such as text/plain")
@@ -88,7 +88,7 @@ func flags() *pflag.FlagSet {
 	f.BoolP("follow", "f", false, "go on with what is written, until interrupted")
 	f.StringP("query", "q", "", "entries with this `text` alone, in the message or a field")
 	f.String("sort", "errors", "which objects come first: those with most `errors`, the slow or the busy ones")
-	f.Bool("once", false, "print the figures once, also on a terminal")
+	f.Bool("once", false, "print the stats once, even on a terminal")
 	f.String("since", "", "only what happened from this `time` on: 2026-01-31T12:00:00Z, or 90m, 12h or 7d ago")
 	f.String("until", "", "entries before this `time`, written like that of --since")
 	f.String("level", "", "entries of these levels alone: DEBUG, INFO, WARNING, ERROR, CRITICAL, separated by commas")

@@ -37,7 +37,7 @@ func printHealth(c *call) error {
 	} else if err := c.printList(all, "state kind object=object_id station=station_id since problem advice"); err != nil {
 		return err
 	}
-	if s.State != "well" {
+	if s.State != "ok" {
 		return errNotWell
 	}
 	return nil

@@ -42,7 +42,7 @@ var objectCommands = []command{
 	{"diff", "", printDiff},
 	{"rollback", "author message", rollBack},
 	{"rm", "yes if-match", func(c *call) error {
-		if err := c.confirm("Delete " + c.arg(0) + " with its script, versions, state, log and files, for good?"); err != nil {
+		if err := c.confirm("Delete " + c.arg(0) + " with its script, versions, state, log and files permanently?"); err != nil {
 			return err
 		}
 		return c.change(c.arg(0), request{method: http.MethodDelete, path: query(c.object, "object", "true")})
@@ -208,7 +208,7 @@ func printStatus(c *call) error {
 		if lacks == "lacks 0 changes" {
 			lacks = "complete"
 		}
-		r.Add("copy on "+cell("", other["station_id"]), lacks)
+		r.Add("replica on "+cell("", other["station_id"]), lacks)
 	}
 	return r.End()
 }

@@ -86,7 +86,8 @@ func (c *call) printFigures() error {
 		fmt.Fprintln(notes)
 	}
 	if since := c.text("since"); since != "" && len(f.Total.Minutes) >= figuresKept {
-		fmt.Fprintf(notes, "The station keeps these figures for an hour. \"station logs --level error --since %s\" has older errors.\n", cli.Visible(since, ""))
+		fmt.Fprintf(notes, "Stats cover the last hour only. \"station logs --level error --since %s\" has older errors.\n",
+			cli.Visible(since, ""))
 	}
 	f.warn(notes)
 	r := cli.NewRows(c.Command, "id", "calls", "errors", "median_ms", "p95_ms", "queued", "last_error", "home")

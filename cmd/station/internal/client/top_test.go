@@ -21,7 +21,7 @@ func TestTopOnATerminal(t *testing.T) {
 	var asked atomic.Int64
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == summaryPath {
-			fmt.Fprint(w, `{"sentence":"All is well."}`)
+			fmt.Fprint(w, `{"sentence":"No problems found."}`)
 			return
 		}
 		n := asked.Add(1)
@@ -64,9 +64,9 @@ func TestTopOnATerminal(t *testing.T) {
 	}
 	const shop = "shop____________________________________"
 	want := []string{
-		"All is well.|1 call in 2 minutes: 0 failed, half took|The station s\\x1b3 does not answer: its |ID                                      |" + shop,
+		"No problems found.|1 call in 2 minutes: 0 failed, half took|The station s\\x1b3 does not answer: its |ID                                      |" + shop,
 		"\x1b[5Astation: The station is stopping.",
-		"\x1b[1AAll is well.|3 calls in 2 minutes: 0 failed, half too|The station s\\x1b3 does not answer: its |ID                                      |" + shop,
+		"\x1b[1ANo problems found.|3 calls in 2 minutes: 0 failed, half too|The station s\\x1b3 does not answer: its |ID                                      |" + shop,
 	}
 	if got := strings.ReplaceAll(shown, "\x1b[K\r\n", "|"); got != strings.Join(want, "|\x1b[J")+"|\x1b[J" {
 		t.Errorf("the terminal gets\n%q, want\n%q", got, want)

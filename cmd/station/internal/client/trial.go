@@ -44,7 +44,7 @@ func tryObject(c *call) error {
 func replayCall(c *call) error {
 	if !c.is("live") {
 		if c.is("force") {
-			return cli.Usage("--force is for --live: a try changes nothing, so that you may repeat it")
+			return cli.Usage("--force is for --live: a dry run changes nothing, so you can always run it again")
 		}
 		return c.try(map[string]any{"object_id": c.args[0], "repeat": c.args[1]})
 	}
@@ -53,7 +53,7 @@ func replayCall(c *call) error {
 	}
 	var t tried
 	err := c.answer(request{method: http.MethodPost, path: query(c.object, "calls", "true"), json: map[string]any{"repeat": c.args[1], "again": c.is("force")}}, &t)
-	if f, ok := errors.AsType[*failure](err); ok && (f.Code == "repeated" || f.Code == "side_effects") {
+	if f, ok := errors.AsType[*failure](err); ok && (f.Code == "already_replayed" || f.Code == "side_effects") {
 		f.Text += " Use --force for that."
 	}
 	if err != nil || t.Answer.Status == 0 {
@@ -199,7 +199,7 @@ func (c *call) printChanges(t *tried) error {
 // outcome gives the error of a call that would have failed.
 func (c *call) outcome(t *tried) error {
 	if t.Asks != nil {
-		return cli.Exit(cli.Refused, fmt.Errorf("the try ended where the script sends %s %s, since a try sends nothing: say what the answer is, with --reply '{…}'",
+		return cli.Exit(cli.Refused, fmt.Errorf("the dry run stopped where the script sends %s %s: supply the response with --reply '{…}'",
 			cli.Visible(t.Asks.Method, ""), cli.Visible(t.Asks.URL, "")))
 	}
 	if t.Answer.Status >= http.StatusBadRequest {

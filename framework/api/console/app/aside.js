@@ -79,5 +79,5 @@ function Content({ c }) {
   return html`<dl>
       ${rows.slice(0, most).map(([[name, ...at], text]) => html`<dt><a href=${pageOf.object(c.object_id, ...at)}>${name}</a></dt><dd>${text}</dd>`)}
     </dl>
-    ${rows.length > most && html`<p class="quiet">and ${number(rows.length - most)} more: see station aside show ${c.change_id}</p>`}`;
+    ${rows.length > most && html`<p class="quiet">and ${number(rows.length - most)} more: see station conflicts show ${c.change_id}</p>`}`;
 }

@@ -101,7 +101,7 @@ function Details({ id, call }) {
   return html`<div class="details">
     ${repeated_as && html`<p>It was repeated for real. <a href=${pageOf.logs({ request_id: repeated_as })}>See what that logged</a></p>`}
     ${replay_warning && html`<p class="warn">${replay_warning}</p>`}
-    ${not_repeatable && html`<p class="quiet">It cannot be repeated: ${not_repeatable}</p>`}
+    ${not_repeatable && html`<p class="quiet">It cannot be replayed: ${not_repeatable}</p>`}
     <${Sent} call=${details.call} />
     <h2>Log</h2>
     ${log.length ? html`<ul class="entries">${log.map(e => html`<${Entry} key=${e.entry_id} e=${e} object=${id} small />`)}</ul>` : html`<p class="quiet">The call logged nothing.</p>`}

@@ -58,7 +58,7 @@ function Job({ id, job, isSchedule }) {
   };
   return html`<tr>
       <th scope="row"><button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}>${title}</button></th>
-      <td><span class=${tones[state]}>${isFailed ? 'failed for good' : state}</span></td>
+      <td><span class=${tones[state]}>${isFailed ? 'failed permanently' : state}</span></td>
       <td>${state === 'waiting' && html`<${Due} t=${due} />`}</td>
       <td class="fill">${failures > 0 && html`<span class="err">${count(failures, 'failure')}</span> `}${error && withoutPlace(error)}</td>
       <td class="act">

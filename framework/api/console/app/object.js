@@ -72,7 +72,7 @@ export function ObjectPage({ id, tab, rest }) {
 function Tab({ id, name, isHere }) {
   const reasons = troubles.value.get(id) || [];
   const errors = name === 'calls' && isFailing(id) && errorsOf.value.get(id);
-  const trouble = reasons.find(r => r.kind === { jobs: 'jobs', log: 'mails' }[name]);
+  const trouble = reasons.find(r => r.kind === { jobs: 'jobs', log: 'email' }[name]);
   const link = useRef();
   useEffect(() => isHere && link.current.scrollIntoView({ block: 'nearest', inline: 'nearest' }), [isHere]); // on a phone they scroll
   return html`<a ref=${link} href=${pageOf.object(id, name)} aria-current=${isHere ? 'page' : null} onClick=${showParts}>

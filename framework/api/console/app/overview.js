@@ -8,12 +8,12 @@ import { Chart, Spark } from './charts.js';
 import { Name, Time, idOf, moment, number, placed, took } from './words.js';
 import { Empty, Waiting, useLoad } from './ui.js';
 
-const tones = { well: 'ok', warning: 'warn', bad: 'bad' };
+const tones = { ok: 'ok', warning: 'warn', critical: 'bad' };
 
 // where leads from a reason of the summary to what helps.
 function where({ kind, object_id }) {
   if (!object_id) return pageOf.stations;
-  const parts = { errors: 'calls', earlier: 'calls', waiting: 'calls', jobs: 'jobs', mails: 'log' };
+  const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', jobs: 'jobs', email: 'log' };
   return pageOf.object(object_id, parts[kind]);
 }
 
@@ -35,7 +35,7 @@ function Verdict() {
   </header>`;
 }
 
-const saysNoTime = ({ kind, since }) => since && kind !== 'earlier' && kind !== 'mails';
+const saysNoTime = ({ kind, since }) => since && kind !== 'past_errors' && kind !== 'email';
 
 const Reason = ({ reason }) =>
   html`<li class=${tones[reason.state]}>
@@ -109,7 +109,7 @@ function Worst() {
 
 function Row({ o }) {
   const id = o.object_id;
-  const bad = troubles.value.get(id)?.some(r => r.state === 'bad');
+  const bad = troubles.value.get(id)?.some(r => r.state === 'critical');
   return html`<tr class=${bad ? 'failing' : ''}>
     <td><a href=${pageOf.object(id)}><${Name} id=${id} path=${byID.value.get(id)?.path} /></a></td>
     <td class="wide"><${Spark} calls=${o.calls_by_minute} errors=${o.errors_by_minute} /></td>

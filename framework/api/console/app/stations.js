@@ -43,8 +43,8 @@ const words = {
   plugin: 'a plugin is not well',
   disk: 'the disk is almost full',
   cluster: 'has trouble with the cluster',
-  copies: 'behind',
-  processors: 'busy',
+  replication: 'behind',
+  cpu: 'busy',
 };
 
 const reasonsOf = s => (summary.value?.reasons || []).filter(r => r.station_id === s.station_id && !r.object_id);
@@ -53,7 +53,7 @@ const reasonsOf = s => (summary.value?.reasons || []).filter(r => r.station_id =
 function stateOf(s, all) {
   if (!s.is_active) return s.is_drained && !s.homes ? ['', 'drained, and off'] : ['err', 'does not answer'];
   const [reason] = reasonsOf(s).filter(r => words[r.kind]);
-  if (reason?.state === 'bad') return ['err', words[reason.kind]];
+  if (reason?.state === 'critical') return ['err', words[reason.kind]];
   if (s.is_drained) {
     const left = s.homes + all.reduce((sum, other) => sum + other.taking_over, 0); // these need its copy until they run
     return left ? ['warn', `draining, ${number(left)} left`] : ['', 'drained: you can stop it'];

@@ -29,7 +29,7 @@ export const troubles = computed(() => {
 });
 
 // isFailing says whether the newest version of an object has errors now, or its jobs have failed.
-export const isFailing = id => !!troubles.value.get(id)?.some(r => r.state === 'bad' || r.kind === 'errors');
+export const isFailing = id => !!troubles.value.get(id)?.some(r => r.state === 'critical' || r.kind === 'errors');
 
 // failing has the ids of these objects, the worst first.
 export const failing = computed(() => [...troubles.value.keys()].filter(isFailing));

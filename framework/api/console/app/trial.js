@@ -87,7 +87,7 @@ export async function repeatForReal(id, call) {
   } catch (error) {
     if (error.code === 'side_effects')
       return (await sure('Replay it anyway?', call.replay_warning, 'Replay anyway')) ? repeat(true) : null;
-    if (error.code !== 'repeated') throw error;
+    if (error.code !== 'already_replayed') throw error;
     return (await sure('Repeat it once more?', error.message, 'Repeat again')) ? repeat(true) : null;
   }
 }

@@ -32,7 +32,7 @@ func mailSend(L *lua.LState) int {
 	}
 	dropped := m.DropInvalidReplyTo()
 	if err := s.admits(L, &m); err != nil {
-		s.warnMail(L, "a mail was not sent", &m, err)
+		s.warnMail(L, "an email was not sent", &m, err)
 		return engine.Nothing(L, function, err.Error())
 	}
 	if dropped != nil {
@@ -78,7 +78,7 @@ func (s *Session) countMails(L *lua.LState, n int) error {
 	sent := map[int64]int{}
 	if value, ok := s.Object.Get(sentKey); ok {
 		if err := json.Unmarshal(value, &sent); err != nil {
-			engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.mail", err, "The number of mails that the object has sent cannot be read."))
+			engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.mail", err, "The object's count of sent emails cannot be read."))
 		}
 	}
 	now := s.now().Unix() / 60
@@ -91,7 +91,8 @@ func (s *Session) countMails(L *lua.LState, n int) error {
 		sum += count
 	}
 	if most := s.Settings.Outgoing.MailRate; sum > most {
-		return fmt.Errorf("the object may send mails to %d people an hour, and would reach %d: send it later, or set mails_per_hour in station.hcl", most, sum)
+		return fmt.Errorf("the object may email %d recipients per hour, and would reach %d: "+
+			"send it later, or raise emails_per_hour in station.hcl", most, sum)
 	}
 	sent[now] += n
 	value, err := json.Marshal(sent)

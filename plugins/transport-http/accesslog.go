@@ -16,7 +16,7 @@ const (
 	longestPath   = 512
 )
 
-// logRequest writes the entry that call_log asks for, once the answer was handed to the
+// logRequest writes the entry that access_log asks for, once the answer was handed to the
 // connection, whose buffer net/http empties behind it, or was broken off. Of the query
 // there is nothing, and the station says which path to show: both may hold a token.
 func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whole bool) {
