@@ -3,12 +3,30 @@
 package stationtest
 
 import (
+	"errors"
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 )
+
+// Root is the top directory of the checkout. Main sets it.
+var Root string
+
+func findRoot() (string, error) {
+	dir, err := os.Getwd()
+	if err != nil {
+		return "", err
+	}
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+			return dir, nil
+		}
+	}
+	return "", errors.New("no go.mod above the working directory")
+}
 
 // Helper runs fn and exits if the test binary was started with name as its first argument. Call it from TestMain, before Main.
 func Helper(name string, fn func() error) {
@@ -42,6 +60,10 @@ func Main(m *testing.M) {
 		}
 	}
 	var err error
+	Root, err = findRoot()
+	if err != nil {
+		panic(err)
+	}
 	buildDir, err = os.MkdirTemp("", "station-test-")
 	if err != nil {
 		panic(err)

@@ -40,20 +40,6 @@ var (
 
 const Patience = testenv.Patience
 
-// Root is the top of the checkout.
-var Root = func() string {
-	dir, err := os.Getwd()
-	if err != nil {
-		panic(err)
-	}
-	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
-			return dir
-		}
-	}
-	panic("stationtest: no go.mod above the working directory")
-}()
-
 // BundledScripts is a folder with the bundled scripts and nothing else: people who have tried
 // the station have more in that of the checkout. Nobody writes into it.
 var BundledScripts = sync.OnceValues(func() (string, error) {
