@@ -55,7 +55,7 @@ func (r *report) replicated(t *testing.T) {
 		what := []string{"counter on a station alone", "counter that two other stations copy"}[i]
 		trials[i] = trial{what: what, on: subjectOf(s), traffic: only("/objects/"+name, 64), counts: func() int { return s.CountOf("/objects/" + name) }}
 	}
-	r.dearer(t, "CPU of a counter that two other stations copy, over one on a station alone", trials, mostReplicated)
+	r.dearer(t, "CPU of a counter replicated to two other stations, over one on a station alone", trials, mostReplicated)
 	c.AwaitEqual(t, name)
 	alone.Shutdown()
 }

@@ -53,7 +53,7 @@ func (r *report) end(t *testing.T) {
 	case t.Failed() || r.rows.Len() == 0:
 		t.Fatalf("%s is left as it is, since a case failed or none ran", *speedFile)
 	default:
-		if err := writeSection(*speedFile, "## Figures\n", text); err != nil {
+		if err := writeSection(*speedFile, "## Results\n", text); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -93,7 +93,7 @@ func machineText() string {
 	if err != nil {
 		commit = []byte("unknown")
 	}
-	return fmt.Sprintf("%s, commit %s, %d processors (%s), %s", time.Now().UTC().Format(time.DateOnly), strings.TrimSpace(string(commit)),
+	return fmt.Sprintf("%s, commit %s, %d CPUs (%s), %s", time.Now().UTC().Format(time.DateOnly), strings.TrimSpace(string(commit)),
 		runtime.NumCPU(), model, runtime.Version())
 }
 

@@ -38,7 +38,7 @@ var memberCommands = []command{
 
 var conflictCommands = []command{
 	{"ls", "output", func(c *call) error {
-		return c.list("/cluster/aside", "changes", "id=change_id object=object_id from=from_station kept_at=station_id")
+		return c.list("/cluster/aside", "changes", "id=change_id object=object_id from=from_station")
 	}},
 	{"show", "", func(c *call) error { return c.show(query("/cluster/aside", "change", c.arg(0))) }},
 	{"apply", "yes", func(c *call) error {
