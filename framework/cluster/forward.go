@@ -206,7 +206,7 @@ func (n *Node) peerHandler(from id.Station) http.Handler {
 	})
 }
 
-// path is that of a question about the registry of a generation.
+// path returns the request path for a registry operation in this station's generation.
 func (i *Identity) path(what string) string { return fmt.Sprintf("/%d%s", i.Generation, what) }
 
 // requestRegistry asks a station that must be of this one's generation: revisions of another one mean something else.
@@ -214,7 +214,7 @@ func (o *peer) requestRegistry(ctx context.Context, what string, request, respon
 	return o.request(ctx, o.node.me.path(what), request, response)
 }
 
-// Typed gives a Question that travels as JSON.
+// Typed returns a Handler whose request and response are encoded as JSON.
 func Typed[Q, A any](do func(context.Context, id.Station, Q) (A, error)) Handler {
 	return func(ctx context.Context, from id.Station, request []byte) (any, error) {
 		var q Q
@@ -225,7 +225,7 @@ func Typed[Q, A any](do func(context.Context, id.Station, Q) (A, error)) Handler
 	}
 }
 
-// writeResponse answers other.ask.
+// writeResponse writes the response to peer.request.
 func writeResponse(w http.ResponseWriter, a any, err error) {
 	if err != nil {
 		w.WriteHeader(http.StatusInternalServerError)
@@ -249,7 +249,7 @@ func wireError(err error) *errs.Error {
 	return &e
 }
 
-// handleHeartbeat answers the hello of another station.
+// handleHeartbeat responds to a peer's heartbeat.
 func (n *Node) handleHeartbeat(ctx context.Context, from id.Station, h heartbeat) (heartbeat, error) {
 	o := n.peer(from)
 	if o == nil {

@@ -18,8 +18,8 @@ type heartbeat struct {
 	Generation  uint64                  `json:"generation"`
 	Revision    uint64                  `json:"revision"` // of the registry
 	Follows     bool                    `json:"follows"`  // it hears the leader and has caught up
-	Serving     bool                    `json:"answers"`  // requests, see Node.Answer
-	Leaving     bool                    `json:"leaves"`   // it takes no more questions
+	Serving     bool                    `json:"answers"`  // it serves requests; see Node.Serve
+	Leaving     bool                    `json:"leaves"`   // it accepts no more requests
 	Time        time.Time               `json:"time"`
 	ClockSkewed bool                    `json:"clock_is_off"`
 	Version     string                  `json:"version"`
@@ -32,7 +32,7 @@ type heartbeat struct {
 	Me      sessionRecord `json:"me"`
 	Knows   sessionRecord `json:"knows"`  // what it remembers of the station that gets this
 	Has     session       `json:"has"`    // what that one remembers last, if the sender has it
-	Yields  bool          `json:"yields"` // who gets this must give up its seat, see Node.outvotes
+	Yields  bool          `json:"yields"` // the receiver must retire its voter ID; see Node.outvotes
 }
 
 // heartbeat gives what this station tells another one.
@@ -55,7 +55,7 @@ func (n *Node) heartbeat(ctx context.Context, to *peer) heartbeat {
 	return h
 }
 
-// sendHeartbeat says hello, and has the connections that the station takes.
+// sendHeartbeat exchanges heartbeats with the peer and opens the connections that it accepts.
 func (o *peer) sendHeartbeat() error {
 	patience := peerTimeout
 	if now := o.state(); now.active() {

@@ -87,7 +87,7 @@ func (n *Node) acceptsObjects(name id.Station) bool {
 		return !n.clockSkewed()
 	}
 	o := (*n.peers.Load())[name]
-	if o == nil || o.forwardLink.Load() == nil { // it may have died since its last hello
+	if o == nil || o.forwardLink.Load() == nil { // it may have died since its last heartbeat
 		return false
 	}
 	now := o.state()
@@ -132,7 +132,7 @@ const (
 	isBusy    reason = "it is busier than others"
 )
 
-// runBalancer works as a keeper until the node is closed.
+// runBalancer runs the balancer until the node is closed.
 func (n *Node) runBalancer() {
 	k := &balancer{Node: n, checkedAt: time.Now(), loads: map[id.Station]float64{}}
 	for tick := time.NewTicker(heartbeatInterval); ; {

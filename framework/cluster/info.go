@@ -19,7 +19,7 @@ type Member struct {
 	Version   string // of the station binary
 	Active    bool   // whether it is heard of
 	Heartbeat time.Time
-	CPU       float64 // percent of its machine's processors in use
+	CPU       float64 // CPU usage of its machine, in percent
 	Memory    float64 // percent of its machine's memory in use
 	Objects   int     // in service
 

@@ -20,11 +20,11 @@ import (
 const (
 	// minTokenLength is the least length of a join token.
 	minTokenLength = 16
-	// maxJoinRequestBytes is the most bytes of an application, which anybody may send.
+	// maxJoinRequestBytes limits the size of a join request, which is unauthenticated.
 	maxJoinRequestBytes = 4 << 10
 	// joinTimeout is how long a join may take, with the registry that is sent.
 	joinTimeout = time.Minute
-	// joinRetryInterval is the time between two trials to join.
+	// joinRetryInterval is the time between two attempts to join.
 	joinRetryInterval = time.Second
 )
 
@@ -146,8 +146,8 @@ func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinReq
 	return got, nil
 }
 
-// serveJoin answers one application on a connection that anybody may have opened. It calls known once the other side has
-// shown that it knows the token.
+// serveJoin serves one join request on an unauthenticated connection. It calls known once the other side has proved that it knows
+// the token.
 func (n *Node) serveJoin(conn *tls.Conn, known func()) {
 	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails where reading does
 	var a joinRequest
@@ -195,7 +195,7 @@ func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinReque
 	return got, err
 }
 
-// admit brings a station into the registry. The leader gives it its seat.
+// admit adds a station to the registry. The leader then adds its voter ID to Raft.
 func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinResponse, error) {
 	if needs := n.Registry.Format(); a.Format < needs {
 		return joinResponse{}, errs.New(errs.Conflict, "old_version", "This station is too old for the cluster; install the version that the others run.")
@@ -238,7 +238,7 @@ func (n *Node) handleRejoin(ctx context.Context, from id.Station, a joinRequest)
 	return n.admit(ctx, a, s.Key)
 }
 
-// rejoin gets a new seat in a newer generation of the cluster, of which another station tells.
+// rejoin obtains a new voter ID in the newer cluster generation that a peer reports.
 func (n *Node) rejoin(from *peer) {
 	if !n.rejoining.CompareAndSwap(false, true) {
 		return

@@ -20,7 +20,7 @@ const (
 	heartbeatInterval = time.Second
 	// peerTimeout is how long a station may not answer before it is taken for dead.
 	peerTimeout = 3 * time.Second
-	// minHeartbeatGap is the least time between two hellos, whatever happens.
+	// minHeartbeatGap is the minimum time between two heartbeats.
 	minHeartbeatGap = 50 * time.Millisecond
 )
 
@@ -28,13 +28,13 @@ const (
 type peer struct {
 	node      *Node
 	id        id.Station
-	startedAt time.Time     // when this station began to greet it
-	wake      chan struct{} // holds one where it must be greeted at once
+	startedAt time.Time     // when this station started sending it heartbeats
+	wake      chan struct{} // requests an immediate heartbeat
 	ctx       context.Context
 	forget    context.CancelFunc
 
 	forwardLink, rpcLink atomic.Pointer[link] // nil while there is no connection
-	tried                atomic.Bool          // it was greeted once, though perhaps in vain
+	tried                atomic.Bool          // at least one heartbeat was attempted
 
 	mu sync.Mutex // held to change known; see look
 	peerState
@@ -45,7 +45,7 @@ type peerState struct {
 	location      location
 	listed        string        // its address in the registry
 	seen          time.Time     // when it answered last; zero if never
-	silent        time.Duration // how long it has not answered, see keeper.listen
+	silent        time.Duration // how long it has not responded; see balancer.trackSilence
 	lastHeartbeat heartbeat     // its last one
 	stopped       bool          // it said that it stops
 	clock         time.Duration // how far its clock is ahead of this station's
@@ -53,7 +53,7 @@ type peerState struct {
 	session         session // in which it speaks; zero if it has not yet
 	compared        bool    // this station has all that it remembers of this one: votes may pass
 	has             session // of this station that it remembered then
-	yields          bool    // it must give up its seat, see Node.outvotes
+	yields          bool    // it must retire its voter ID; see Node.outvotes
 	refused         string  // the address of a second machine with its key, as the log says
 	incompatibility string  // why the two stations do not understand each other; empty if they do
 }
@@ -82,7 +82,7 @@ func (n *Node) newPeer(name id.Station, address string) *peer {
 	return o
 }
 
-// run greets the station every second and has connections to it, until it is forgotten.
+// run sends a heartbeat every second and maintains the connections, until the peer is forgotten.
 func (o *peer) run() {
 	defer o.disconnect()
 	tick, told := time.NewTicker(heartbeatInterval), false
@@ -113,7 +113,7 @@ func (o *peer) run() {
 	}
 }
 
-// compareBuilds notes whether the station understands this one, as greeting it has shown.
+// compareBuilds records whether the result of a heartbeat shows that the peer is incompatible.
 func (o *peer) compareBuilds(err error) {
 	foreign := ""
 	if e := errs.From(err); e != nil && e.Code == codeIncompatible {
@@ -128,7 +128,7 @@ func (o *peer) compareBuilds(err error) {
 	}
 }
 
-// heartbeatNow is for whoever learns something that makes an earlier hello worthwhile.
+// heartbeatNow sends the next heartbeat early.
 func (o *peer) heartbeatNow() {
 	select {
 	case o.wake <- struct{}{}:
@@ -191,7 +191,7 @@ func (o *peer) registered(address string) {
 	}
 }
 
-// learn takes a place of which another station knows.
+// learn records a location that another station has reported for this peer.
 func (o *peer) learn(p location) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -229,7 +229,7 @@ func (o *peer) connect(ctx context.Context, at *atomic.Pointer[link], protocol s
 	l := &link{Peer: kernelside.NewPeer(conn, func(ctx context.Context) (net.Conn, error) { return o.dial(ctx, protoStream) })}
 	at.Store(l)
 	o.node.tasks.Go(func() {
-		_ = l.Broken(o.ctx) // the next greeting says why
+		_ = l.Broken(o.ctx) // the next heartbeat reports the cause
 		at.CompareAndSwap(l, nil)
 		_ = l.Close()
 		o.heartbeatNow()
@@ -237,8 +237,8 @@ func (o *peer) connect(ctx context.Context, at *atomic.Pointer[link], protocol s
 	return nil
 }
 
-// request asks the station itself, once. Its errors are the station's own; errs.Unavailable if it
-// surely did not get the question, and errs.Unknown if it may have.
+// request sends one request to the peer, without retries. It returns the peer's own errors, errs.Unavailable if the peer certainly
+// did not receive the request, and errs.Unknown if it may have.
 func (o *peer) request(ctx context.Context, what string, request, response any) error {
 	if l := o.rpcLink.Load(); l != nil {
 		return o.requestOver(ctx, l, what, request, response)

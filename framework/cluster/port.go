@@ -33,8 +33,8 @@ const (
 	protoIncompatible = "build/1"   // what two builds agree on that know no other protocol of each other; nothing follows
 )
 
-// raftProtocol is the protocol of the plugins' connections. It names generation and seat, so that nobody
-// takes this station for the one that it was before it joined anew.
+// raftProtocol returns the protocol of the plugins' connections. It includes the generation and the voter ID, so that a station that
+// has rejoined is not mistaken for its former self.
 func (i *Identity) raftProtocol(voterID string) string {
 	return fmt.Sprintf("votes/%d/%s", i.Generation, voterID)
 }
@@ -258,7 +258,7 @@ func (p *port) reject(c *conn, removed bool, err error) {
 	_ = c.Conn.Close()
 }
 
-// carriesRequests reports whether the connection is one for questions, which its other side closes.
+// carriesRequests reports whether the connection is used for requests. The peer closes such connections.
 func (c *conn) carriesRequests() bool { return c.protocol == protoForward || c.protocol == protoRPC }
 
 // serveMember serves a member's connection. Whoever takes it closes it.

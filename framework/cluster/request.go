@@ -19,13 +19,12 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Handler answers what another station asks. It gets the question's bytes; its
-// answer travels as JSON unless it is a []byte.
+// Handler serves a request from a peer. Its response is encoded as JSON unless it is a []byte.
 type Handler = func(ctx context.Context, from id.Station, request []byte) (response any, err error)
 
-// Request asks a station one of its Answers.Questions, once. Question and answer travel as JSON, but a []byte as it is, for
-// which answer is a *[]byte. Errors: those of the Question; errs.NotFound for a station that is not in the cluster;
-// errs.Unavailable if the station surely did not get the question, or is starting; errs.Unknown if it may have.
+// Request calls one of a peer's Service.Handlers, without retries. The request and the response are encoded as JSON, except that a
+// []byte is sent as it is and received into a *[]byte. Errors: those of the Handler; errs.NotFound if the station is not in the
+// cluster; errs.Unavailable if it certainly did not receive the request, or is starting; errs.Unknown if it may have.
 func (n *Node) Request(ctx context.Context, to id.Station, path string, request, response any) error {
 	o, err := n.find(to)
 	if err != nil {
@@ -34,7 +33,7 @@ func (n *Node) Request(ctx context.Context, to id.Station, path string, request,
 	return o.request(ctx, path, request, response)
 }
 
-// encode gives the bytes of a question or an answer.
+// encode encodes a request or a response.
 func encode(v any) ([]byte, error) {
 	if b, as := v.([]byte); as {
 		return b, nil
@@ -74,8 +73,8 @@ func Gather[Answer any](stations []id.Station, ask func(id.Station) (Answer, boo
 	return all
 }
 
-// Fetch reads a file of an object as another station has it. Reading ends with an error, not with io.EOF, where the
-// bytes do not have the hash. Errors: errs.NotFound if the station has no such file; those of Pass.
+// Fetch reads a file from a peer's replica of an object. Reading ends with an error instead of io.EOF if the content does not match
+// the hash. Errors: errs.NotFound if the peer has no such file; those of ForwardHTTP.
 func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	at := "/objects/" + string(object) + "@" + string(to) + "?" + url.Values{"file": {file}}.Encode()

@@ -39,8 +39,7 @@ type stationLoad struct {
 // work is what the calls of a station's objects make of its load.
 func (r *Report) work() float64 { return 0.6 * r.ProcessCPU }
 
-// load says how busy a station is, in percent: by the processors that its own processes use, and by
-// its machine's memory.
+// load returns how busy a station is, in percent, from the CPU usage of its own processes and the memory usage of its machine.
 func (r *Report) load() float64 { return r.work() + 0.4*r.Memory }
 
 // smooth gives a load that follows a measured one within some seconds, so that a moment alone decides nothing.

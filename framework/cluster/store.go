@@ -19,7 +19,7 @@ const (
 type store struct{ *Node }
 
 func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderTimeout+lagTimeout) // the last trial is not cut short: its outcome would be open
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout+lagTimeout) // the last attempt is not cut short, because its outcome would be unknown
 	defer cancel()
 	began := time.Now()
 	for sent := false; ; { // to somebody who may yet decide it

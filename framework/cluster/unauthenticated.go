@@ -11,8 +11,8 @@ import (
 // maxUnauthenticated is how many connections may be open whose other side has not said yet who it is.
 const maxUnauthenticated = 256
 
-// unauthenticatedConns are these connections. Anybody can open them, and no number of them may keep a member out. So one more never
-// waits for its place: another one is closed, the oldest one of the network that has the most of them.
+// unauthenticatedConns tracks the unauthenticated connections. They must not be able to lock a member out, so a new connection never
+// waits for a slot: it evicts the oldest connection of the network that has the most.
 type unauthenticatedConns struct {
 	slots chan struct{} // holds one for each
 
@@ -29,8 +29,8 @@ func newUnauthenticatedConns() *unauthenticatedConns {
 	return &unauthenticatedConns{slots: make(chan struct{}, maxUnauthenticated)}
 }
 
-// add gives a connection a place. The caller calls known when the other side has said who it is, or after Close. If the
-// connection has to go, it is closed, and whoever reads or writes it must give up then.
+// add gives a connection a slot. The caller calls known once the other side has authenticated, or after Close. An evicted connection
+// is closed, and its readers and writers must then return.
 func (s *unauthenticatedConns) add(conn net.Conn) (known func()) {
 	c := unauthenticatedConn{conn, networkOf(conn.RemoteAddr())}
 	select {

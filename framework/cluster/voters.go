@@ -18,7 +18,7 @@ const maxVoters = 3
 // followTimeout is how long a station may take to follow a leader that it hears.
 const followTimeout = 10 * time.Minute
 
-// reconcileVoters has the votes follow the registry, if this station leads.
+// reconcileVoters makes the Raft configuration match the registry, if this station is the leader.
 func (n *Node) reconcileVoters(ctx context.Context) error {
 	raft := n.status(ctx)
 	if !raft.Leads {
@@ -42,7 +42,7 @@ func (n *Node) reconcileVoters(ctx context.Context) error {
 	return n.assignVotes(ctx, raft, stations)
 }
 
-// removeStaleVoters removes seats of stations that were removed, or have another one now.
+// removeStaleVoters removes the voter IDs of stations that were removed or have a new one.
 func (n *Node) removeStaleVoters(ctx context.Context, raft cluster.Status) error {
 	unused := func() (seats []string) {
 		stations := n.Registry.Stations()
@@ -103,8 +103,8 @@ func (n *Node) assignVotes(ctx context.Context, raft cluster.Status, stations []
 	return nil
 }
 
-// catchUp takes another seat for a plugin that hears the leader and never gets there: raft may
-// send a station with a conflicting entry snapshots for ever (hashicorp/raft issue 697).
+// catchUp obtains a new voter ID if the plugin hears the leader but never catches up. Raft may send snapshots forever to a station
+// with a conflicting entry (hashicorp/raft issue 697).
 func (n *Node) catchUp(ctx context.Context) {
 	raft := n.status(ctx)
 	if raft.Follows || raft.Leader == "" {
@@ -133,8 +133,8 @@ func (n *Node) follows(ctx context.Context, station id.Station) bool {
 	return o.request(ctx, "/hello", n.heartbeat(ctx, o), &h) == nil && h.Follows
 }
 
-// Remove removes a station from the cluster for good. Others take over its objects, of a station that answers before it
-// is removed. Errors: errs.NotFound; errs.Conflict for this station itself; errs.Unavailable without a leader.
+// Remove permanently removes a station from the cluster. Other stations take over its objects; if it is reachable, they do so before
+// it is removed. Errors: errs.NotFound; errs.Conflict for this station itself; errs.Unavailable without a leader.
 func (n *Node) Remove(ctx context.Context, station id.Station) error {
 	if station == n.me.Station {
 		return errs.New(errs.Conflict, "cannot_remove_self", "A station does not remove itself; ask another one to remove %q.", station)

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// readCache reads the copy of an earlier run; there may be none.
+// readCache reads the cache that an earlier process wrote. A missing file is not an error.
 func readCache(file string) (n cluster.News, err error) {
 	b, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -32,7 +32,7 @@ func readCache(file string) (n cluster.News, err error) {
 	return n, nil
 }
 
-// persistLoop writes the copy after changes, and once more when ctx ends.
+// persistLoop writes the cache after changes, and once more when ctx ends.
 func (r *Registry) persistLoop(ctx context.Context) {
 	for {
 		r.mu.RLock()
@@ -56,8 +56,8 @@ func (r *Registry) persistLoop(ctx context.Context) {
 	}
 }
 
-// PersistHome returns once the copy on disk has the home of an object. A station must not store an
-// object before: after a crash it would not know the home, and run the object itself.
+// PersistHome returns once the cache on disk has the object's home. Call it before storing the object: otherwise the station would
+// not know the home after a crash, and would run the object itself.
 func (r *Registry) PersistHome(object id.Object) error {
 	r.mu.RLock()
 	revision := r.items[homeKey+string(object)].Revision
@@ -65,7 +65,7 @@ func (r *Registry) PersistHome(object id.Object) error {
 	return r.write(revision)
 }
 
-// write writes the copy, unless it has a revision already.
+// write writes the cache, unless the file already has the revision.
 func (r *Registry) write(revision uint64) error {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -88,16 +88,16 @@ func writeFile(file string, n cluster.News) error {
 	return folder.ReplaceFile(file, b)
 }
 
-// Snapshot gives all that the copy has, without the texts of sources.
+// Snapshot returns the contents of the cache, without source texts.
 func (r *Registry) Snapshot() cluster.News {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return cluster.News{Revision: r.revision, Items: maps.Clone(r.items)}
 }
 
-// WriteCache writes the copy with which a station begins that has just joined: now is a member's Snapshot. Before is one
-// of a registry that this station followed until then. That one's revisions mean nothing any more, and neither do its
-// stations, but what it says of objects holds until the other registry says something else.
+// WriteCache writes the initial cache of a station that has just joined. now is a member's Snapshot, and before is a Snapshot of the
+// registry that this station followed until then. The revisions and stations of before are dropped, but its objects are kept until
+// the new registry overrides them.
 func WriteCache(file string, now, before cluster.News) error {
 	n := cluster.News{Revision: now.Revision, Items: make(map[string]cluster.Item, len(now.Items))}
 	for key, item := range before.Items {

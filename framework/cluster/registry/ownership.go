@@ -35,7 +35,7 @@ func (r *Registry) Ownerships() map[id.Object]lineage.Ownership {
 	return all
 }
 
-// OwnershipChanges waits for lines that have changed, and names each of them once. Deleted objects are among them.
+// OwnershipChanges waits until ownerships have changed, and returns each affected object once, including deleted ones.
 func (r *Registry) OwnershipChanges(ctx context.Context) ([]id.Object, error) {
 	select {
 	case <-ctx.Done():
@@ -111,7 +111,7 @@ func (r *Registry) StartEpochs(ctx context.Context, starts map[id.Object]lineage
 	return nil
 }
 
-// updateOwnerships puts what next gives for the lines of objects, without those that it refuses.
+// updateOwnerships replaces the ownership of each object with the result of next, skipping the objects that next refuses.
 func (r *Registry) updateOwnerships(ctx context.Context, objects []id.Object, next func(id.Object, lineage.Ownership) (lineage.Ownership, bool)) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		for _, object := range objects {

@@ -26,7 +26,7 @@ import (
 // The kinds of keys. An object or station follows.
 const (
 	stationKey = "station/" // Station
-	homeKey    = "home/"    // line.Line
+	homeKey    = "home/"    // lineage.Ownership
 	sourceKey  = "source/"  // Source
 	removedKey = "removed/" // the station that had this public key, in hexadecimal, and may not come back
 	tokenKey   = "token"    // with which stations join
@@ -44,20 +44,20 @@ type Station struct {
 	Format  int        `json:"format,omitempty"`  // the highest one that it knows, see Registry.Format
 }
 
-// Registry is this station's copy of the registry, and how it changes that. Its methods are
-// safe for concurrent use. Reading asks nobody, and works without a leader.
+// Registry is this station's cache of the registry, with methods to change the registry. It is safe for concurrent use. Reads are
+// local and work without a leader.
 type Registry struct {
 	store   cluster.Store
 	station id.Station
 	log     *slog.Logger
-	file    string                // of the copy
+	file    string                // of the cache
 	active  func(id.Station) bool // whether a station may get new objects
 
 	generation uint64        // of the cluster
-	restored   chan struct{} // closed once the store has all that the copy has, see restore.go
+	restored   chan struct{} // closed once the store has everything in the cache; see restore.go
 	version    func(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
 
-	writing sync.Mutex // held while the copy is written
+	writing sync.Mutex // held while the cache is written
 	written uint64     // the revision that it has
 
 	mu         sync.RWMutex
@@ -68,7 +68,7 @@ type Registry struct {
 	token      string
 	format     int
 	ownerships map[id.Object]lineage.Ownership // without a home for an object that was deleted
-	moved      map[id.Object]bool              // whose lines changed since somebody asked; see OwnershipChanges
+	moved      map[id.Object]bool              // not yet returned by OwnershipChanges
 	wakeMoved  chan struct{}                   // holds one while moved is not empty
 	sources    map[id.Object]Source            // without texts
 	fresh      map[id.Object]Source            // with texts, that nobody has taken; see Changed
@@ -79,7 +79,7 @@ type Registry struct {
 type Options struct {
 	Store   cluster.Store
 	Station id.Station // this one
-	File    string     // where the copy is kept
+	File    string     // where the cache is stored
 	Log     *slog.Logger
 	Active  func(id.Station) bool // reports whether a station answers
 
@@ -89,8 +89,7 @@ type Options struct {
 	Version    func(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
 }
 
-// Open reads the copy that this station has, so that it knows the others without asking
-// anybody. Run brings it up to date.
+// Open reads the cache, so that the station knows its peers without contacting them. Run brings it up to date.
 func Open(o Options) (*Registry, error) {
 	r := &Registry{
 		store: o.Store, station: o.Station, log: o.Log, file: o.File, active: o.Active, newer: make(chan struct{}), items: map[string]cluster.Item{},
@@ -103,7 +102,7 @@ func Open(o Options) (*Registry, error) {
 		return nil, err
 	}
 	r.apply(n)
-	clear(r.fresh) // what the copy has is stored, or comes again with its text
+	clear(r.fresh) // cached sources are already stored, or will arrive again with their text
 	clear(r.moved)
 	if r.generation <= 1 || restoredIn(r.items) >= r.generation {
 		close(r.restored)
@@ -111,11 +110,11 @@ func Open(o Options) (*Registry, error) {
 	return r, nil
 }
 
-// persistInterval is how long changes gather before the copy is written. What a crash takes of it
-// comes again; see PersistHome for what must not be missing.
+// persistInterval is how long changes accumulate before the cache is written. Changes lost in a crash are delivered again; see
+// PersistHome for the exception.
 const persistInterval = time.Second
 
-// Run follows the store until ctx ends. It reads all of it first, since the copy has no texts.
+// Run follows the store until ctx ends. It first reads the whole store, because the cache has no source texts.
 func (r *Registry) Run(ctx context.Context) {
 	written := make(chan struct{})
 	go func() {
@@ -173,7 +172,7 @@ func wake(c chan struct{}) {
 	}
 }
 
-// lacksText reports whether an item is a source that came from the copy, and now has its text.
+// lacksText reports whether item supplies the text of a source that was loaded from the cache.
 func (r *Registry) lacksText(key string, item cluster.Item) bool {
 	object, is := strings.CutPrefix(key, sourceKey)
 	return is && item.Revision == r.items[key].Revision && r.sources[id.Object(object)].cached
@@ -218,7 +217,7 @@ func (r *Registry) put(key string, value json.RawMessage) error {
 	return nil
 }
 
-// change asks the store for a change, and waits until this copy has it, or what stood against it.
+// change submits a change to the store, and waits until the cache has either the change or the one that conflicted with it.
 func (r *Registry) change(ctx context.Context, c cluster.Change) (applied bool, err error) {
 	c.ID = uuid.NewString()
 	done, err := r.store.Change(ctx, c)
@@ -228,8 +227,8 @@ func (r *Registry) change(ctx context.Context, c cluster.Change) (applied bool, 
 	return done.Applied, r.awaitRevision(ctx, done.Revision)
 }
 
-// propose asks for a change until it is made. next adds to it what follows from this copy, and is called
-// again if somebody else was faster; one without a Put ends it. r.mu is held for reading.
+// propose retries a change until it is applied. next builds the change from the cache, with r.mu held for reading, and is called
+// again after a concurrent update. A change without a Put ends the loop.
 func (r *Registry) propose(ctx context.Context, next func(cluster.Change) error) error {
 	if err := r.awaitRestored(ctx); err != nil {
 		return err
@@ -278,7 +277,7 @@ func (r *Registry) set(c cluster.Change, key string, value any) {
 	c.If[key], c.Put[key] = r.items[key].Revision, mustMarshal(value)
 }
 
-// Sync waits until the copy has all that was decided before. Errors: errs.Unavailable without a leader.
+// Sync waits until the cache has every change committed so far. Errors: errs.Unavailable without a leader.
 func (r *Registry) Sync(ctx context.Context) error {
 	if err := r.awaitRestored(ctx); err != nil {
 		return err
@@ -287,7 +286,7 @@ func (r *Registry) Sync(ctx context.Context) error {
 	return err
 }
 
-// awaitRevision waits until the copy has a revision.
+// awaitRevision waits until the cache has reached a revision.
 func (r *Registry) awaitRevision(ctx context.Context, revision uint64) error {
 	for {
 		r.mu.RLock()
@@ -304,7 +303,7 @@ func (r *Registry) awaitRevision(ctx context.Context, revision uint64) error {
 	}
 }
 
-// Revision is that of the copy.
+// Revision returns the revision of the cache.
 func (r *Registry) Revision() uint64 {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

@@ -15,9 +15,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// After "station cluster recover" the store of one station is that of the whole cluster. It may lack changes that the
-// station's copy has, since the copy also gets news from other stations. They are put into the store before anything else
-// is changed. From then on the store alone counts.
+// After "station cluster recover", one station's store becomes the store of the whole cluster. It may lack changes that the
+// station's cache has, because the cache is also updated from peers. These changes are restored to the store before any other
+// change. From then on only the store counts.
 
 const (
 	// lostEpochs is more than a store may have lost of an object's epochs.
@@ -37,7 +37,7 @@ func (r *Registry) isRestored() bool {
 	}
 }
 
-// awaitRestored waits until the store has all that the copy has. Errors: errs.Unavailable.
+// awaitRestored waits until the store has everything in the cache. Errors: errs.Unavailable.
 func (r *Registry) awaitRestored(ctx context.Context) error {
 	if r.isRestored() {
 		return nil
@@ -99,7 +99,7 @@ func (r *Registry) readStore(ctx context.Context) (cluster.News, error) {
 	return r.store.Watch(ctx, 0)
 }
 
-// replace makes the copy equal to the store.
+// replace makes the cache equal to the store.
 func (r *Registry) replace(now cluster.News) {
 	r.writing.Lock()
 	defer r.writing.Unlock()
@@ -117,8 +117,8 @@ func (r *Registry) replace(now cluster.News) {
 	close(r.restored)
 }
 
-// missing gives the change that brings what only this copy has into a store. It also gives all objects a later epoch than
-// any station can know. So each home begins anew, from the copy that is furthest.
+// missing returns the change that adds to the store what only the cache has. It also gives every object a later epoch than any
+// station can know, so that each home restarts from the most advanced replica.
 func (r *Registry) missing(ctx context.Context, stored map[string]cluster.Item) (cluster.Change, error) {
 	c := cluster.Change{ID: uuid.NewString(), If: map[string]uint64{}, Put: map[string]json.RawMessage{}}
 	put := func(key string, value json.RawMessage) {
@@ -183,7 +183,7 @@ func (r *Registry) missingSources(ctx context.Context, all, stored map[string]cl
 	return false, nil
 }
 
-// sameSource compares sources without their texts, which the copy does not have.
+// sameSource compares sources without their texts, which the cache lacks.
 func sameSource(a, b Source) bool {
 	a.Version.Text, b.Version.Text = nil, nil
 	return bytes.Equal(mustMarshal(a), mustMarshal(b))

@@ -18,12 +18,12 @@ type Source struct {
 	Object      id.Object `json:"-"`
 	Path        string    `json:"path"`              // of its script, below the scripts folder
 	Incarnation uint64    `json:"life"`              // an object that is deleted and made again begins another one
-	Deleted     bool      `json:"deleted,omitempty"` // Version has its number alone then, for the next life to go on from
+	Deleted     bool      `json:"deleted,omitempty"` // Version then has only its number, from which the next incarnation continues
 	Removed     bool      `json:"removed,omitempty"` // its script was removed: it is out of service, and all that is stored of it stays
 	Version     Version   `json:"version"`
-	Earlier     uint64    `json:"earlier,omitempty"` // number of the last version that earlier lives of the object had
+	Earlier     uint64    `json:"earlier,omitempty"` // the last version number of the object's earlier incarnations
 
-	cached bool // it came from the copy, without its text
+	cached bool // it was loaded from the cache, without its text
 }
 
 // Version is storage.Version as the registry has it; each converts to the other.
@@ -59,7 +59,7 @@ func (r *Registry) Publish(ctx context.Context, e Edit) (done Published, err err
 			return err
 		}
 		r.set(c, sourceKey+string(e.Object), done.Source)
-		if old := r.ownerships[e.Object]; old.Home == "" { // an object of a life that has just begun
+		if old := r.ownerships[e.Object]; old.Home == "" { // a new incarnation
 			c.Put[homeKey+string(e.Object)] = mustMarshal(lineage.New(r.leastLoaded(r.homeCounts()), old))
 		}
 		return nil
@@ -131,8 +131,8 @@ func (s Source) IsAhead(head Source) bool {
 	return s.Incarnation == max(head.Incarnation, 1) && s.Version.Number > head.Version.Number
 }
 
-// Delete ends the life of an object whose newest version is number. Errors: errs.Conflict if it
-// is another one; errs.Unavailable without a leader.
+// Delete ends the incarnation of an object whose newest version is number. Errors: errs.Conflict if another version is the newest;
+// errs.Unavailable without a leader.
 func (r *Registry) Delete(ctx context.Context, object id.Object, number uint64) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		head, known := r.sources[object]
@@ -143,7 +143,7 @@ func (r *Registry) Delete(ctx context.Context, object id.Object, number uint64) 
 			return checkHead(object, head, number)
 		}
 		r.set(c, sourceKey+string(object), Source{Path: head.Path, Incarnation: max(head.Incarnation, 1) + 1, Deleted: true, Version: Version{Number: number}})
-		c.Put[homeKey+string(object)] = mustMarshal(lineage.Ownership{Epoch: r.ownerships[object].Epoch}) // for the next life to go on from
+		c.Put[homeKey+string(object)] = mustMarshal(lineage.Ownership{Epoch: r.ownerships[object].Epoch}) // the next incarnation continues from it
 		return nil
 	})
 }

@@ -95,10 +95,10 @@ func (r *Registry) Bootstrap(ctx context.Context, s Station, token string) error
 	})
 }
 
-// AddStation brings in a station under a new Seat, once there is a first one. It keeps the id that it has, by its key. A new
-// one gets another id than it wishes if a station has that, or had it and still has objects. If it replaces a station, it
-// gets the id and the objects of that one, which may not come back. Errors: errs.NotFound for a station to replace that is
-// not there; errs.Forbidden for one that was removed; errs.Unavailable without a leader.
+// AddStation adds a station to a bootstrapped cluster, under a new voter ID. A station whose key is known keeps its ID. A new
+// station gets a different ID than it requested if another station has that ID, or had it and still has objects. A replacement takes
+// over the ID and the objects of the replaced station, which may not return. Errors: errs.NotFound if the station to replace does
+// not exist; errs.Forbidden for a removed station; errs.Unavailable without a leader.
 func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station) (Station, error) {
 	requested := s.ID
 	err := r.propose(ctx, func(c cluster.Change) error {

@@ -7,8 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// batch makes one question of what many objects ask at the same time: while one is under way, the
-// next one gathers.
+// batch combines the concurrent requests of many objects into one. While one is in flight, the next one accumulates.
 type batch[Q, A any] struct {
 	do func(ctx context.Context, requests map[id.Object]Q) (A, error)
 
@@ -24,8 +23,8 @@ type round[Q, A any] struct {
 	err      error
 }
 
-// request gives the answer to a question in which that of the object is. The ctx of the first one
-// that asks must outlive the others.
+// request adds an object's request to the next batch and returns the batch's response. The first caller's ctx must outlive the
+// others.
 func (b *batch[Q, A]) request(ctx context.Context, object id.Object, request Q) (response A, err error) {
 	b.mu.Lock()
 	if b.next == nil {

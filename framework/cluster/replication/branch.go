@@ -20,15 +20,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Branch is what a copy had beside the object's line: a station went on writing while another one
-// had taken over from an earlier commit, or the home has forgotten commits that it had sent.
+// Branch identifies commits that a replica has and the object's home lacks. Either a station kept writing after another one took
+// over from an earlier commit, or the home lost commits that it had sent.
 type Branch struct {
 	Object  id.Object        `json:"object"`
-	Station id.Station       `json:"station"` // whose copy had it
+	Station id.Station       `json:"station"` // whose replica had it
 	Head    lineage.CommitID `json:"place"`   // of its last commit
 }
 
-// replica is what the rules need to know of the copy that had the branch.
+// replica describes the replica that had the branch.
 func (b Branch) replica(content *Content) lineage.Replica {
 	l := lineage.Replica{Position: b.Head.Position, Sessions: lineage.ParseSessions(content.Sessions, b.Head.Position)}
 	l.Stamp, l.Entry = content.last()
@@ -39,7 +39,7 @@ func (b Branch) replica(content *Content) lineage.Replica {
 type offerRequest struct {
 	Branch
 	Incarnation uint64 `json:"life"` // of the object
-	Sessions    string `json:"runs"` // of the copy
+	Sessions    string `json:"runs"` // of the replica
 }
 
 // validate checks a branch that another station has named, because its name becomes part of a path.
@@ -79,8 +79,8 @@ func parseBranch(name string) (b Branch, ok bool) {
 	return b, err1 == nil && err2 == nil && err3 == nil
 }
 
-// acceptBranch takes a branch that another station offers, and answers once it is joined or set aside.
-// The station keeps its copy until then, so a branch may be offered more than once.
+// acceptBranch handles a branch that a peer offers, and responds once it is merged or recorded as a conflict. The peer keeps its
+// file until then, so a branch may be offered more than once.
 func (c *Replicator) acceptBranch(ctx context.Context, from id.Station, o offerRequest) (struct{}, error) {
 	b := o.Branch
 	if !c.objectState(b.Object).open {
@@ -159,10 +159,10 @@ func (c *Replicator) offer(ctx context.Context, home id.Station, b Branch, sessi
 	return c.Peers.Request(ctx, home, offerPath, offerRequest{Branch: b, Incarnation: tip.Life, Sessions: sessions}, &struct{}{})
 }
 
-// settle takes a pending branch one step further. The home joins it with the object if that is known to have changed none of the
-// same keys and files since they parted. Otherwise the branch is a conflict, and the object gets only its log entries. In both
-// cases a record in the object's log names the branch. Other stations offer the branch until that record reaches their replica.
-// The caller holds the branch lock.
+// settle takes a pending branch one step further. The home merges it if the object is known to have changed none of the same keys
+// and files since they diverged. Otherwise the branch is a conflict, and the object gets only its log entries. In both cases a
+// record in the object's log names the branch. Other stations offer the branch until that record reaches their replica. The caller
+// holds the branch lock.
 func (c *Replicator) settle(ctx context.Context, b Branch) error {
 	content, err := c.readSaved(b, pendingFile, nil)
 	if err != nil {
@@ -220,9 +220,9 @@ func (c *Replicator) isLost(ctx context.Context, b Branch, home id.Station) bool
 	return true
 }
 
-// merge makes a saved branch one commit of the object. Before is the record of a beginning of it that was
-// stored already, or nil: if that one was set aside, so is the rest. Force is for a person who wants its
-// changes whatever the object has changed since; the log entries are there already then.
+// merge applies a saved branch to the object as one commit. before is the record of a prefix of the branch that was already settled,
+// or nil; if that prefix became a conflict, so does the rest. With force, an operator applies the changes regardless of later
+// writes; the log entries are already stored in that case.
 func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *record, force bool) (joined bool, err error) {
 	content, err := c.readSaved(b, kind, func(r io.Reader) (storage.Upload, error) { return c.Store.WriteFile(ctx, b.Object, r) })
 	defer func() {
@@ -242,7 +242,7 @@ func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *r
 	r := record{Event: branchEvent, Branch: b.Name(), Station: b.Station, Sessions: lineage.FormatSessions(branch.SessionsSince(shared)), Stamp: branch.Stamp, Entry: branch.Entry}
 	r.Partial = shared.Position.Number() < content.Base
 	rest := content
-	if !force && shared.Position.Number() > content.Base { // the line has adopted the start of the branch since it was saved
+	if !force && shared.Position.Number() > content.Base { // the home has adopted the start of the branch since it was saved
 		rest = rest.after(&record{Stamp: shared.Stamp, Entry: shared.Entry})
 	}
 	if before != nil {
@@ -281,12 +281,12 @@ type record struct {
 	Files   int        `json:"files"`
 	Entries int        `json:"entries"`
 
-	// How the branch came about and how far it went, for other copies that have it too, or more of it.
+	// The history and the extent of the branch, for other replicas that have all or more of it.
 	Sessions string   `json:"runs"`
 	Stamp    hlc.Time `json:"stamp"`
 	Entry    string   `json:"entry,omitempty"`
 
-	// Partial means that the line has lost commits that the branch was based on, so the record does not cover other branches.
+	// Partial means that the home has lost commits that the branch was based on, so the record does not cover other branches.
 	Partial bool `json:"partial,omitempty"`
 
 	// conflicts are those that the log names in this record or after it. A later one holds the changes of this record
@@ -294,7 +294,7 @@ type record struct {
 	conflicts []Branch
 }
 
-// covers reports whether the branch of a record, which is at a place, has all that another one has.
+// covers reports whether the record's branch, whose head is at, contains the commit other.
 func (r *record) covers(at, other lineage.CommitID) bool {
 	return lineage.Replica{Position: at.Position, Sessions: lineage.ParseSessions(r.Sessions, at.Position)}.Contains(other)
 }

@@ -10,8 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// maxConcurrentStarts is how many objects are begun at once in the background. They share questions and
-// changes of the registry.
+// maxConcurrentStarts limits how many epochs are started at once in the background. They share requests and registry changes.
 const maxConcurrentStarts = 1000
 
 // StartEpoch opens an object that this station is the home of, and waits for that until ctx ends. Errors:
@@ -62,7 +61,7 @@ func (c *Replicator) AwaitOpen(ctx context.Context, object id.Object) error {
 	return c.StartEpoch(ctx, object)
 }
 
-// startEpoch brings this station's copy to where the furthest one is, and opens it.
+// startEpoch catches this station's replica up with the most advanced one, and opens the object.
 func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	select {
 	case <-c.current:
@@ -81,7 +80,7 @@ func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	case l.Home != c.Station:
 		return c.moved(object)
 	}
-	if o := c.objectState(object); o.open && o.epoch == l.Epoch && o.yielded <= l.Epoch { // since it was asked for; but dispatch may have ended the object's earlier life after that
+	if o := c.objectState(object); o.open && o.epoch == l.Epoch && o.yielded <= l.Epoch { // since it was requested; but the kernel may have ended the previous incarnation after that
 		return c.open(ctx, object, l.StartedEpoch)
 	}
 	at, err := c.stopOwn(ctx, object, l)
@@ -117,21 +116,21 @@ func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	return c.open(ctx, object, l.StartedEpoch)
 }
 
-// stopOwn has this station's copy take no more commits of homes before it, and says how far it is.
+// stopOwn makes this station's replica reject commits from earlier homes, and returns its head.
 func (c *Replicator) stopOwn(ctx context.Context, object id.Object, l lineage.Ownership) (lineage.CommitID, error) {
 	epoch := l.Epoch
 	if l.IsOpen() {
 		epoch = 0
 	}
 	at, err := c.yieldOne(ctx, object, epoch)
-	if err != nil || c.objectState(object).known && at.Position.Epoch() >= l.FirstEpoch { // else that is of an earlier life, and this one may have been imported
+	if err != nil || c.objectState(object).known && at.Position.Epoch() >= l.FirstEpoch { // otherwise it belongs to an earlier incarnation, and this one may have been imported
 		return at, err
 	}
 	tip, err := c.tip(ctx, object)
 	return tip.Place(), err
 }
 
-// register writes to the registry that this station goes on from where its copy is now.
+// register records in the registry that this station's epoch continues from its replica's head.
 func (c *Replicator) register(ctx context.Context, object id.Object, l lineage.Ownership) (lineage.Ownership, error) {
 	tip, err := c.Dispatch.Tip(ctx, object)
 	if err != nil {
@@ -187,8 +186,8 @@ func (c *Replicator) follow() {
 	}
 }
 
-// followOne brings an object in line with the registry. It has a place, but not while it waits to try
-// again: without a leader many may wait.
+// followOne reconciles an object with the registry. It holds a slot, but releases it between attempts, because many objects may be
+// waiting for a leader.
 func (c *Replicator) followOne(object id.Object, slots chan struct{}) {
 	for {
 		err := c.reconcile(object)
@@ -208,7 +207,7 @@ func (c *Replicator) reconcile(object id.Object) error {
 	c.mu.Lock()
 	o := c.object(object)
 	open, begun := o.open, o.open && o.epoch == l.Epoch
-	if !known { // it was deleted, and its next life begins with nothing
+	if !known { // it was deleted, and its next incarnation starts empty
 		o.open, o.known, o.at = false, false, lineage.CommitID{}
 	}
 	c.mu.Unlock()

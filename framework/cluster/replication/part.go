@@ -17,14 +17,14 @@ import (
 // maxPartBytes is about how much a part has at most, beside the bytes of files.
 const maxPartBytes = 8 << 20
 
-// partRequest asks for what a station's copy has and another one, which was there before, has not.
+// partRequest requests the changes that a station's replica has after Since.
 type partRequest struct {
 	Object id.Object  `json:"object"`
 	Since  kernel.Tip `json:"since"`
 	Home   bool       `json:"home"` // the object's home asks, or the station itself; others need what the home has
 }
 
-// part answers a copy that catches up with this station, and a home that needs this one's copy.
+// part serves a replica that is catching up with this station, or a new home that needs this station's replica.
 func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (kernel.Part, error) {
 	c.mu.Lock()
 	if queue := c.queues[from]; queue != nil {
@@ -56,9 +56,8 @@ func (c *Replicator) requestPart(ctx context.Context, from id.Station, object id
 	return p, c.Peers.Request(ctx, from, partPath, q, &p)
 }
 
-// pull brings a copy to where that of another station is, which has all that this one has. Epoch is
-// that of the home that needs it. If this replica has commits that the other one lacks, pull saves them as a branch first.
-// The caller has the lock for pulling.
+// pull catches this station's replica up with a peer's. epoch is that of the home that needs it. If this replica has commits that
+// the peer lacks, pull saves them as a branch first. The caller holds the pulling lock.
 func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station, epoch uint64) error {
 	tip, err := c.tip(ctx, object)
 	if err != nil {
@@ -140,7 +139,7 @@ func (c *Replicator) saveDiverged(ctx context.Context, object id.Object, from id
 	return nil
 }
 
-// errOtherIncarnation is the error of copies of which one has not heard yet that the object was deleted.
+// errOtherIncarnation reports that one of two stations has not learned yet that the object was deleted.
 func errOtherIncarnation(object id.Object) error {
 	return errs.New(errs.Unavailable, "incarnation_mismatch", "The object %q was deleted, and not all stations know that yet.", object)
 }
@@ -161,8 +160,8 @@ func (c *Replicator) storePart(ctx context.Context, epoch uint64, before lineage
 	return c.write(ctx, commit.Object, before, commit)
 }
 
-// fetchChanged fetches the files of a station's copy that this one has not, and gives the changes
-// that make them equal. With replace, it fetches all files, because this replica is about to be emptied.
+// fetchChanged fetches the files of a peer's replica that this one lacks, and returns the changes that make them equal. With
+// replace, it fetches all files, because this replica is about to be emptied.
 func (c *Replicator) fetchChanged(
 	ctx context.Context, object id.Object, from id.Station, table []storage.File, stamp hlc.Stamp, replace bool,
 ) (changes []storage.FileChange, err error) {
@@ -204,7 +203,7 @@ func (c *Replicator) fetchChanged(
 	return changes, nil
 }
 
-// fetch puts the bytes of a file aside for a commit.
+// fetch stages a file's content for a commit.
 func (c *Replicator) fetch(ctx context.Context, object id.Object, from id.Station, f storage.File) (upload string, err error) {
 	r, err := c.read(ctx, object, from, &f)
 	if err != nil {
@@ -214,7 +213,7 @@ func (c *Replicator) fetch(ctx context.Context, object id.Object, from id.Statio
 	return u.ID, errors.Join(err, r.Close())
 }
 
-// read reads a file of a station's copy, this one's too.
+// read opens a file of a station's replica, which may be the local one.
 func (c *Replicator) read(ctx context.Context, object id.Object, from id.Station, f *storage.File) (io.ReadCloser, error) {
 	if from != c.Station {
 		return c.Peers.Fetch(ctx, from, object, f.Name, f.Hash)

@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// SyncProgress says how far this station's copies are with what the others had when it joined, or was started again.
+// SyncProgress reports how far this station has caught up with its peers since it joined or restarted.
 func (c *Replicator) SyncProgress() Copying {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 // maxConcurrentPulls is how many objects catch up at once.
 const maxConcurrentPulls = 8
 
-// pulls are the objects that have to catch up. Copies.mu guards it.
+// pulls holds the objects that have to catch up. Replicator.mu guards it.
 type pulls struct {
 	wanted  map[id.Object]*wanted
 	waiting []id.Object        // of wanted, in the order in which they begin
@@ -24,7 +24,7 @@ type pulls struct {
 
 type wanted struct {
 	home  id.Station // that said so
-	first bool       // it counts for Copying: it was wanted when the station began
+	first bool       // it counts for SyncProgress: it was behind when the station started
 	again bool       // the home has told of more since the attempt began
 	epoch uint64     // the latest of which a home has told
 	// last is closed when an attempt has ended for which commits of the home wait, see catchUpOne; nil in others.
@@ -115,8 +115,8 @@ func (c *Replicator) catchUpOne(object id.Object) {
 	c.pulls.behind[w.home]--
 }
 
-// catchUpWithHome brings this station's copy of an object to where its home is. What the copy has beside the
-// line goes to the home first. Wanted is false if there is nobody to catch up with.
+// catchUpWithHome catches this station's replica up with the object's home. Diverged commits are offered to the home first. wanted
+// is false if there is no home to catch up with.
 func (c *Replicator) catchUpWithHome(ctx context.Context, object id.Object) (wanted bool, err error) {
 	unlock, err := c.pulling.lock(ctx, object)
 	if err != nil {
@@ -142,7 +142,7 @@ func (c *Replicator) catchUpWithHome(ctx context.Context, object id.Object) (wan
 	return true, c.pull(ctx, object, l.Home, l.Epoch)
 }
 
-// tip asks storage how far a copy is, and remembers that.
+// tip reads a replica's tip from storage and caches it.
 func (c *Replicator) tip(ctx context.Context, object id.Object) (kernel.Tip, error) {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
@@ -160,7 +160,7 @@ func (c *Replicator) tip(ctx context.Context, object id.Object) (kernel.Tip, err
 	return tip, nil
 }
 
-// reset empties a copy that goes on from another one. The caller has the lock for pulling.
+// reset empties a replica that is about to be replaced. The caller holds the pulling lock.
 func (c *Replicator) reset(ctx context.Context, object id.Object) error {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {

@@ -23,7 +23,7 @@ const (
 	batchInterval = 20 * time.Millisecond
 )
 
-// queue has what another station has not stored yet. Copies.mu guards it.
+// queue holds the commits that a peer has not stored yet. Replicator.mu guards it.
 type queue struct {
 	to     id.Station
 	wake   chan struct{} // holds one while there are items; closed when the station is removed
@@ -33,7 +33,7 @@ type queue struct {
 	bytes         int    // of all items, also of those on their way
 	inFlightSince time.Time
 
-	announced   uint64    // the station knows the positions of all objects up to this Copies.change
+	announced   uint64    // the peer knows all positions up to this value of Replicator.changes
 	announcing  bool      // an item with positions is in the queue or on its way
 	behindSince time.Time // when the station began to lack something that is not in the queue; zero if it lacks nothing
 	losses      uint64    // counts what was not put into the queue, or did not arrive
@@ -45,7 +45,7 @@ type queue struct {
 type item struct {
 	body      []byte
 	at        time.Time // of the first commit
-	announces uint64    // not 0 for positions: up to this Copies.change
+	announces uint64    // nonzero for positions: up to this value of Replicator.changes
 
 	losses uint64 // of the queue when the positions were read
 }
@@ -62,12 +62,12 @@ func (c *Replicator) Committed(commits []storage.Commit) {
 		before := o.at
 		after := lineage.CommitID{Position: lineage.Position(commit.Position), Session: before.Session}
 		if commit.Runs == o.sessions {
-			commit.Runs = "" // the copies have them
+			commit.Runs = "" // the replicas already have them
 		} else {
 			o.sessions, after = commit.Runs, lineage.CommitIDAt(after.Position, commit.Runs)
 		}
 		if at := after.Position; at.Number() != max(before.Position.Number(), 1)+1 {
-			before = lineage.CommitID{Position: at - 1, Session: after.Session} // storage has one between of which it did not say so; copies catch up on it
+			before = lineage.CommitID{Position: at - 1, Session: after.Session} // storage has an unreported commit in between; the replicas will catch up on it
 		}
 		c.changes++
 		o.at, o.change = after, c.changes
@@ -76,8 +76,8 @@ func (c *Replicator) Committed(commits []storage.Commit) {
 	c.enqueue(item{at: time.Now(), body: c.encode(sent)})
 }
 
-// encode gives commits as they travel: in the place of their sequences, which are each station's own,
-// and incarnations stand the places of the commits before them.
+// encode encodes commits for replication. The sequence and the incarnation, which are local to each station, are replaced by the ID
+// of the preceding commit.
 func (c *Replicator) encode(commits []storage.Commit) []byte {
 	b, err := kernelside.EncodeCommits(commits)
 	if err != nil {
@@ -275,7 +275,7 @@ type Lag struct {
 	Time      time.Duration // since the oldest commit that the station has not stored
 	Bytes     int           // that wait to be sent or to be answered
 	CatchUps  uint64        // how often the station has asked for what it had missed
-	Conflicts int           // branches of the station that are set aside here
+	Conflicts int           // unresolved conflicts from the peer that are stored here
 }
 
 // Lag gives that of each other station of the cluster.

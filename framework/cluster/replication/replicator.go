@@ -1,9 +1,8 @@
-// Package replication keeps the data of each object equal on all stations of a cluster. The object's
-// home sends what it has stored to the others and waits for none of them. A copy that has missed
-// something asks for it.
+// Package replication implements asynchronous primary-replica replication of object data. An object's home sends its commits to the
+// other stations and waits for none of them. A replica that has missed commits requests them.
 //
-// Begin with Copies; DESIGN.md says how the parts work together. The rules that decide which copy
-// counts are in package line.
+// Start with Replicator; DESIGN.md explains how the parts work together. The rules that decide which replica wins are in package
+// lineage.
 package replication
 
 import (
@@ -36,7 +35,7 @@ type Registry interface {
 	StartEpochs(ctx context.Context, starts map[id.Object]lineage.EpochStart) error
 }
 
-// Dispatch writes and reads the objects of this station. *dispatch.Dispatcher is one.
+// Dispatch reads and writes this station's objects. The kernel implements it.
 type Dispatch interface {
 	Open(object id.Object, epoch uint64)
 	Yield(ctx context.Context, object id.Object) (kernel.Tip, error)
@@ -60,15 +59,15 @@ type Store interface {
 
 // Peers are the other stations. *cluster.Node is one.
 type Peers interface {
-	// Request asks a station one of its Questions. A []byte travels as it is, all else as JSON.
+	// Request calls one of a peer's handlers. A []byte is sent as it is, and any other value as JSON.
 	Request(ctx context.Context, to id.Station, path string, request, response any) error
 	// Active gives the stations that answer.
 	Active() []id.Station
-	// Fetch reads a file of a station's copy. Reading fails if the bytes have another hash.
+	// Fetch reads a file of a peer's replica. Reading fails if the content does not match the hash.
 	Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error)
 }
 
-// Options say with what Copies work. All but the last are required.
+// Options configure a Replicator. All fields but Changes and Finishing are required.
 type Options struct {
 	Station  id.Station
 	Folder   string // for pending branches and conflicts
@@ -114,19 +113,19 @@ type Replicator struct {
 	compared bool // all active stations have been heard since the start
 }
 
-// object is what is known of this station's copy of an object.
+// object is the known state of this station's replica of an object.
 type object struct {
 	at       lineage.CommitID
 	sessions string // as the other stations were told
-	known    bool   // at is right; else the copy was never looked at
+	known    bool   // at is valid; false until the replica has been read
 	open     bool   // this station is the home and has begun the epoch
 	epoch    uint64 // that it has begun
 	yielded  uint64 // the latest epoch for which a home has asked this station to stop; it takes no commits of earlier ones
-	change   uint64 // the value of Copies.changes at its last commit here
+	change   uint64 // the value of Replicator.changes at its last commit here
 	saved    bool   // begin has saved a branch, see wakeIfSaved
 }
 
-// New gives the Copies of a station. Nothing is sent, asked or begun before Run.
+// New returns a station's Replicator. It does nothing until Run is called.
 func New(o Options) *Replicator {
 	c := &Replicator{
 		Options: o, current: make(chan struct{}), running: make(chan struct{}), changes: 1, objects: map[id.Object]*object{}, queues: map[id.Station]*queue{},
@@ -207,8 +206,8 @@ func (c *Replicator) boot(ctx context.Context) uint64 {
 	return b.Number
 }
 
-// scanReplicas notes how far the copies are that this station has. Once it runs, that is again, only open objects that are further
-// than was known count: the others are told.
+// scanReplicas records the heads of this station's replicas. On later scans (again is true), it only updates open objects that are
+// ahead of their recorded head, so that the peers are notified.
 func (c *Replicator) scanReplicas(ctx context.Context, again bool) error {
 	for q := (storage.ObjectsQuery{Limit: storage.MaxPage}); ; {
 		page, err := c.Store.Objects(ctx, q)
@@ -267,7 +266,7 @@ func (c *Replicator) Handlers() map[string]cluster.Handler {
 	for path, response := range all {
 		all[path] = func(ctx context.Context, from id.Station, request []byte) (any, error) {
 			select {
-			case <-c.running: // before that nobody knows which copies are here
+			case <-c.running: // the local replicas are unknown until then
 			case <-time.After(yieldTimeout):
 				return nil, errs.New(errs.Unavailable, "", "The station %q has just been started; ask again.", c.Station)
 			}

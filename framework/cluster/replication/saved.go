@@ -186,7 +186,7 @@ func (verifier) File(f storage.File, content io.Reader) error {
 	return err
 }
 
-// tipOf gives what a copy like this one names when it asks for what follows.
+// tipOf returns the tip that a replica sends to request the commits that follow.
 func tipOf(c lineage.Replica) (tip kernel.Tip, err error) {
 	if c.Position == 0 {
 		return tip, nil
@@ -221,7 +221,7 @@ type Content struct {
 	Entries []storage.Entry
 
 	Forgotten hlc.Time // deletions up to it are missing
-	Sessions  string   // of the copy, see dispatch.Tip
+	Sessions  string   // of the replica; see kernel.Tip
 	Base      uint64   // the number of the commit that the changes follow
 }
 
@@ -289,7 +289,7 @@ func (t Content) write(w io.Writer, b Branch, bytes func(*storage.File) (io.Read
 	return err
 }
 
-// readSaved reads a branch. Upload puts the bytes of a file aside for a commit; nil if nobody needs them.
+// readSaved reads a saved branch. upload stages a file's content for a commit; it is nil if the content is not needed.
 func (c *Replicator) readSaved(b Branch, kind string, upload func(io.Reader) (storage.Upload, error)) (Content, error) {
 	f, err := os.Open(c.file(b, kind))
 	if err != nil {

@@ -57,7 +57,7 @@ func (c *Replicator) store(ctx context.Context, from id.Station, request []byte)
 	return storeResponse{Behind: c.pulls.behind[from]}, nil
 }
 
-// storeOne stores commits of one object, the last one of some epoch. It gives false if the copy has to catch up.
+// storeOne stores commits of one object; epoch is that of the last one. It returns false if the replica has to catch up.
 func (c *Replicator) storeOne(ctx context.Context, object id.Object, commits []storage.Commit, epoch uint64) bool {
 	if wait, catchesUp := c.isCatchingUp(object, epoch); wait != nil {
 		select {
@@ -104,7 +104,7 @@ func (c *Replicator) isLate(object id.Object, at lineage.Position, yielded uint6
 	return at.Epoch() < max(yielded, l.StartedEpoch) || !known && at.Epoch() <= l.Epoch && l.Epoch > 0
 }
 
-// write stores a commit on top of the copy. The caller has the lock for writing.
+// write appends a commit to the replica. The caller holds the writing lock.
 func (c *Replicator) write(ctx context.Context, object id.Object, before lineage.CommitID, commit storage.Commit) error {
 	if err := c.Dispatch.Store(ctx, object, before, commit); err != nil {
 		return err
@@ -123,16 +123,15 @@ type coalesced struct {
 	keys map[string]int // where a key stands in State
 }
 
-// coalesce makes one commit of those that follow a copy at a position: the copy need not have been
-// in between, and storage has less to do. Whole says that there was no gap, and no file whose bytes
-// are missing: the copy catches up on these.
+// coalesce combines the commits that follow at into one, which saves storage work: a replica does not need the intermediate states.
+// whole is false if there is a gap or a file's content is missing; the replica then has to catch up.
 func coalesce(at lineage.CommitID, commits []storage.Commit) (m coalesced, whole bool) {
 	for i := range commits {
 		commit := &commits[i]
 		before := lineage.CommitID{Position: lineage.Position(commit.Sequence), Session: commit.Incarnation}
 		after := commitIDAfter(before.Session, commit)
 		switch {
-		case after.Session == at.Session && after.Position <= at.Position: // the copy has it
+		case after.Session == at.Session && after.Position <= at.Position: // the replica already has it
 			continue
 		case before != at, hasBytes(commit):
 			return m, false
@@ -143,7 +142,7 @@ func coalesce(at lineage.CommitID, commits []storage.Commit) (m coalesced, whole
 	return m, true
 }
 
-// commitIDAfter gives the place of a commit that follows one of a run.
+// commitIDAfter returns the ID of c, given the write session of the preceding commit.
 func commitIDAfter(run uint64, c *storage.Commit) lineage.CommitID {
 	if c.Runs == "" {
 		return lineage.CommitID{Position: lineage.Position(c.Position), Session: run}

@@ -8,8 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Positions says how far the copies of an object are: this station's, and those of the stations that
-// answer.
+// Positions returns the heads of an object's replicas on this station and on the reachable peers.
 func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Station]lineage.CommitID {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// restartTimeout is how long a home that was started again asks whether another copy is further.
+	// restartTimeout is how long a restarted home waits to learn whether another replica is ahead.
 	restartTimeout = time.Second
 	// yieldTimeout is how long a station waits for a call that runs before it answers without that
 	// object; it is asked again.
@@ -26,9 +26,8 @@ const (
 // errFinishing leaves an object out of the response to a new home, which then asks again.
 var errFinishing = errors.New("the object is finishing its jobs")
 
-// pollReplicas asks all other stations how far their copies are, and before an epoch begins also to take no
-// more commits of earlier ones. If the epoch has begun, this station was only started again, and waits
-// for nobody longer than restartTimeout.
+// pollReplicas requests the heads of all peers' replicas. Before an epoch starts, it also tells the peers to reject commits of
+// earlier epochs. If the epoch has already started, this station has merely restarted, and waits at most restartTimeout.
 func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l lineage.Ownership) (map[id.Station]lineage.CommitID, error) {
 	epoch := l.Epoch
 	if l.IsOpen() {
@@ -84,7 +83,7 @@ func (c *Replicator) allResponded(replicas map[id.Station]lineage.CommitID, star
 	return true
 }
 
-// yields makes one question for a station of what many objects ask it.
+// yields returns the batch that combines yield requests to a station.
 func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]lineage.CommitID] {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -101,9 +100,8 @@ func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]lin
 	return b
 }
 
-// yield tells a home that wants to begin epochs how far this station's copies are, and stops their
-// objects. An epoch of 0 only asks. Objects that do not stop within yieldTimeout are left out, and so
-// are those for which a later home has asked.
+// yield stops the given objects for a new home, and returns the heads of their local replicas. An epoch of 0 only queries the head.
+// The result omits objects that do not stop within yieldTimeout, and objects that a later home has already requested.
 func (c *Replicator) yield(ctx context.Context, _ id.Station, epochs map[id.Object]uint64) (map[id.Object]lineage.CommitID, error) {
 	ctx, cancel := context.WithTimeout(ctx, yieldTimeout)
 	defer cancel()

@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// WriteSession is the time in which a home wrote without a break. It begins with the first commit after the home opened the object or
-// its storage was started again, since either may have forgotten commits that others have.
+// WriteSession is a period in which a home wrote without a break. It starts with the first commit after the home opened the
+// object or its storage restarted, because either may have lost commits that others have.
 type WriteSession struct {
 	ID    uint64   // see NewSessionID
 	After uint64   // the number of the commit that it went on from
@@ -21,10 +21,10 @@ type WriteSession struct {
 	Entry string   // the last one of the object's log then
 }
 
-// randomBits of the id of a run are by chance. Those above are the seconds of its beginning, so that the later of two is higher.
+// randomBits is the number of random low bits in a session ID. The high bits are the start time in seconds, so later IDs are higher.
 const randomBits = 24
 
-// NewSessionID draws the id of a run. It is higher than that of the run before, whatever the clock says.
+// NewSessionID returns the ID of a new write session. It is higher than before, regardless of the clock.
 func NewSessionID(now time.Time, before, random uint64) uint64 {
 	return max(uint64(max(now.Unix(), 0)), before>>randomBits+1)<<randomBits | random>>(64-randomBits)
 }
@@ -35,7 +35,7 @@ type CommitID struct {
 	Session  uint64   `json:"run,omitempty"` // that made it
 }
 
-// CommitIDAt is the place of a copy that is at a position, with the text of its runs.
+// CommitIDAt returns the head of a replica, given its position and its formatted write sessions.
 func CommitIDAt(p Position, sessions string) CommitID {
 	if p == 0 {
 		return CommitID{}
@@ -43,13 +43,13 @@ func CommitIDAt(p Position, sessions string) CommitID {
 	return CommitID{p, ParseSessions(sessions[strings.LastIndexByte(sessions, ',')+1:], p)[0].ID}
 }
 
-// Compare says which of two copies the line goes on from: that of the later epoch, then of the later run, then the one with
-// more commits. What only the other one has is a branch.
+// Compare orders the heads of two replicas by epoch, then by write session, then by the number of commits. The object continues from
+// the higher one. Commits that only the lower one has form a branch.
 func (a CommitID) Compare(b CommitID) int {
 	return cmp.Or(cmp.Compare(a.Position.Epoch(), b.Position.Epoch()), cmp.Compare(a.Session, b.Session), cmp.Compare(a.Position, b.Position))
 }
 
-// Furthest gives the copy from which a home goes on.
+// Furthest returns the replica from which a new home continues.
 func Furthest(replicas map[id.Station]CommitID) (best id.Station, at CommitID) {
 	for _, s := range slices.Sorted(maps.Keys(replicas)) {
 		if best == "" || replicas[s].Compare(replicas[best]) > 0 {
@@ -59,7 +59,7 @@ func Furthest(replicas map[id.Station]CommitID) (best id.Station, at CommitID) {
 	return best, replicas[best]
 }
 
-// Replica says how far a copy is, and how it came there.
+// Replica describes a replica's position and the write sessions that led to it.
 type Replica struct {
 	Position Position
 	Stamp    hlc.Time       // the highest one that it has
@@ -67,7 +67,7 @@ type Replica struct {
 	Sessions []WriteSession // that made it, oldest first; see ParseSessions
 }
 
-// Head is that of the copy's last commit.
+// Head returns the ID of the replica's last commit.
 func (c Replica) Head() CommitID {
 	if c.Position == 0 {
 		return CommitID{}
@@ -75,10 +75,10 @@ func (c Replica) Head() CommitID {
 	return CommitID{c.Position, c.Sessions[len(c.Sessions)-1].ID}
 }
 
-// MaxSessions is how many runs a copy keeps. One that has missed more of them has nothing in common with it that anybody knows.
+// MaxSessions is how many write sessions a replica keeps. A replica that has missed more has no known common ancestor with it.
 const MaxSessions = 32
 
-// StartSession gives the runs of the copy with one that begins now.
+// StartSession returns the replica's write sessions with a new one appended.
 func (c Replica) StartSession(session uint64) []WriteSession {
 	r := WriteSession{ID: session, After: c.Position.Number(), Stamp: c.Stamp, Entry: c.Entry}
 	if r.After == 0 {
@@ -87,7 +87,7 @@ func (c Replica) StartSession(session uint64) []WriteSession {
 	return append(slices.Clone(c.Sessions[max(0, len(c.Sessions)+1-MaxSessions):]), r)
 }
 
-// lastNumber is the number of the last commit that the copy has of one of its runs.
+// lastNumber returns the number of the replica's last commit in its i-th write session.
 func (c Replica) lastNumber(i int) uint64 {
 	if i+1 < len(c.Sessions) {
 		return c.Sessions[i+1].After
@@ -95,13 +95,14 @@ func (c Replica) lastNumber(i int) uint64 {
 	return c.Position.Number()
 }
 
-// Contains reports whether the copy has the commit at a place, and with it all before that.
+// Contains reports whether the replica has a commit, and therefore all commits before it.
 func (c Replica) Contains(p CommitID) bool {
 	i := slices.IndexFunc(c.Sessions, func(r WriteSession) bool { return r.ID == p.Session })
 	return p.Position == 0 || i >= 0 && p.Position.Number() <= c.lastNumber(i)
 }
 
-// CommonAncestor gives the copy that ends with the last commit that both have. It has no epoch, and is empty if nobody knows what they share.
+// CommonAncestor returns the replica that ends with the last commit that both have. It has no epoch, and is empty if no shared
+// commit is known.
 func (c Replica) CommonAncestor(other Replica) Replica {
 	for j := len(other.Sessions) - 1; j >= 0; j-- {
 		i := slices.IndexFunc(c.Sessions, func(r WriteSession) bool { return r.ID == other.Sessions[j].ID })
@@ -116,7 +117,7 @@ func (c Replica) CommonAncestor(other Replica) Replica {
 	return Replica{}
 }
 
-// SessionsSince gives the runs of the copy from the last one that it has in common with another one.
+// SessionsSince returns the replica's write sessions, starting with the last one of shared.
 func (c Replica) SessionsSince(shared Replica) []WriteSession {
 	if len(shared.Sessions) == 0 {
 		return c.Sessions
@@ -125,7 +126,7 @@ func (c Replica) SessionsSince(shared Replica) []WriteSession {
 	return c.Sessions[max(0, slices.IndexFunc(c.Sessions, func(r WriteSession) bool { return r.ID == last })):]
 }
 
-// until gives the copy as it was at the end of one of its runs.
+// until returns the replica as it was at the end of its i-th write session.
 func (c Replica) until(i int) Replica {
 	was := Replica{Position: At(0, c.lastNumber(i)), Stamp: c.Stamp, Entry: c.Entry, Sessions: c.Sessions[:i+1]}
 	if i+1 < len(c.Sessions) {
@@ -134,8 +135,8 @@ func (c Replica) until(i int) Replica {
 	return was
 }
 
-// FormatSessions gives the text that storage keeps of the runs of a copy, oldest first: "ID/after/stamp/entry", with commas between them
-// and the id in hexadecimal.
+// FormatSessions encodes write sessions for storage, oldest first and separated by commas. Each is "ID/after/stamp/entry", with the
+// ID in hexadecimal.
 func FormatSessions(sessions []WriteSession) string {
 	var b []byte
 	for i, r := range sessions {
@@ -150,8 +151,8 @@ func FormatSessions(sessions []WriteSession) string {
 	return string(b)
 }
 
-// ParseSessions reads the text of a copy at a position. What comes before a damaged run is left out. A copy of an older build has no
-// text, and its last epoch counts as its only run. If two copies then have nothing in common, all that one of them has is set aside.
+// ParseSessions decodes the write sessions of a replica at a position, dropping those before a damaged one. If none is left, the
+// replica's last epoch counts as its only session. If two replicas then have no common ancestor, all of one becomes a conflict.
 func ParseSessions(text string, at Position) []WriteSession {
 	var sessions []WriteSession
 	for _, one := range slices.Backward(strings.Split(text, ",")) {

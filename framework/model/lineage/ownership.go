@@ -1,10 +1,9 @@
-// Package lineage has the rules for the copies of one object as pure functions: who has to take over
-// what, where two copies parted, and whether they can be joined. It knows no network, no clock and
-// no goroutine, so that a simulation can run it.
+// Package lineage holds the replication rules for one object as pure functions: which replica a new home continues from, where two
+// replicas diverged, and whether they can be merged. It uses no network, clock or goroutine, so a simulation can run it.
 //
-// An object has one line of commits, and each station's copy is a beginning of it. The time during which one station is the
-// object's home is an epoch, and a home that writes without a break makes a run of commits. If a station went on writing while
-// another one had taken over, or forgot commits that others have, the copies have parted: what only one of them has is a branch.
+// An object has one linear history of commits, and each replica is a prefix of it. An epoch is the period during which one station
+// is the object's home. A write session is a period in which the home writes without a break. Replicas diverge if a station keeps
+// writing after another one has taken over, or loses commits that others have. The commits that only one of them has form a branch.
 package lineage
 
 import (
@@ -14,9 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Position says how far a copy is: the epoch of its last commit in the upper 24 bits, and the
-// number of its commits in the lower 40. The number goes on from epoch to epoch. It is 0 where there is no copy. Two commits may
-// have the same one, if a station forgot the first: see Place.
+// Position locates a replica's last commit: its epoch is in the upper 24 bits, and the number of commits, counted across epochs, in
+// the lower 40. It is 0 if there is no replica. Two commits can share a Position if a station lost the first; see CommitID.
 type Position uint64
 
 const numberBits = 40
@@ -38,21 +36,21 @@ func (p Position) String() string { return fmt.Sprintf("%d/%d", p.Epoch(), p.Num
 // EpochStart is what a home tells the registry when it begins an epoch.
 type EpochStart struct {
 	Epoch uint64 // that begins
-	After uint64 // the epoch of the last commit of the home's copy
+	After uint64 // the epoch of the last commit in the home's replica
 }
 
-// Ownership is what the registry knows of an object's commits. A station may write only while it is the
-// home and the line is open.
+// Ownership is the registry's record of an object's home and epoch. A station may write only while it is the home and IsOpen is
+// true.
 type Ownership struct {
 	Home         id.Station `json:"home"`
 	Epoch        uint64     `json:"epoch"`
 	StartedEpoch uint64     `json:"begun"`           // the last epoch that its home has begun; in those after it nobody wrote
-	FirstEpoch   uint64     `json:"born,omitempty"`  // copies from before that epoch are of an earlier life of the object
+	FirstEpoch   uint64     `json:"born,omitempty"`  // replicas from before this epoch belong to an earlier incarnation
 	Since        int64      `json:"since,omitempty"` // when Home got the object, in Unix milliseconds; only to be shown
 }
 
-// New is the line of an object that has no commits yet, so that its home has nothing to ask for.
-// Before is the line of the object's earlier life, or the zero value.
+// New returns the ownership of an object without commits, whose home has nothing to catch up on. before is the ownership of the
+// object's previous incarnation, or the zero value.
 func New(home id.Station, before Ownership) Ownership {
 	l := Ownership{Home: home, Epoch: before.Epoch + 1, StartedEpoch: before.Epoch + 1}
 	if before.Epoch > 0 {
@@ -72,7 +70,7 @@ func (l Ownership) MoveTo(s id.Station) Ownership {
 	return l
 }
 
-// StartEpoch opens the epoch of the home. It becomes a later one if the home's copy is ahead of a registry that has lost something.
+// StartEpoch opens the home's epoch. It skips ahead if the home's replica is ahead of a registry that has lost changes.
 func (l Ownership) StartEpoch(s EpochStart) Ownership {
 	l.Epoch = max(l.Epoch, s.After+1)
 	l.StartedEpoch = l.Epoch
@@ -82,8 +80,8 @@ func (l Ownership) StartEpoch(s EpochStart) Ownership {
 // ChangeSet are the names of what some commits changed or deleted.
 type ChangeSet struct{ Keys, Files []string }
 
-// CanMerge reports whether a branch can be joined with the home's line: whether that one, since they
-// parted, has changed nothing that the branch changed too.
+// CanMerge reports whether a branch can be merged, that is, whether the home has changed none of the branch's keys and files since
+// they diverged.
 func CanMerge(own, branch ChangeSet) bool {
 	return !overlap(own.Keys, branch.Keys) && !overlap(own.Files, branch.Files)
 }
