@@ -128,11 +128,16 @@ func runScripts(t *testing.T, files []string, config string) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	testdata, err := filepath.Abs("testdata")
+	if err != nil {
+		t.Fatal(err)
+	}
 	testscript.Run(t, testscript.Params{
 		Files:               files,
 		RequireExplicitExec: true,
 		Setup: func(env *testscript.Env) error {
 			env.Vars = append(env.Vars, "STATION="+path, "PATH="+filepath.Dir(path)+string(os.PathListSeparator)+os.Getenv("PATH"))
+			env.Setenv("TESTDATA", testdata)
 			if config != "" {
 				if err := stationtest.WriteNew(filepath.Join(env.WorkDir, "station.hcl"), config); err != nil {
 					return err

@@ -18,8 +18,7 @@ import (
 // maxSchedules is the most schedules that an object may have.
 const maxSchedules = 100
 
-// Schedules gives what the script declares in `object.schedules`. Errors: errs.Source. The script loads all the same, since
-// older stations took any value.
+// Schedules returns the schedules that the script declares in `object.schedules`. Errors: errs.Source.
 func (vm *VM) Schedules() (all []jobs.Schedule, err error) {
 	wrong := func(format string, args ...any) error {
 		return compile.Error(vm.program.file, vm.program.lastLine(setsSchedules), fmt.Sprintf(format, args...))

@@ -48,7 +48,7 @@ var hows = map[string]func(b []byte, at int) []byte{
 // derived says of a kind of file that what it holds can be made anew: damage is
 // no loss, and need not be reported.
 func derived(name string) bool {
-	return path.Ext(name) == ".idx" || strings.HasPrefix(name, "damaged/")
+	return strings.HasPrefix(name, "damaged/")
 }
 
 // touched gives the facts that the damage may have changed: those of the lines

@@ -83,10 +83,12 @@ func TestForeignFolder(t *testing.T) {
 	if !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), string(here)) || !strings.Contains(err.Error(), "other") {
 		t.Errorf("got %v, want errs.Invalid that names both stations", err)
 	}
-	f.write("station.tsv", []byte("name\tvalue\tcrc\nformat\t4\n"))
-	err = New(slog.New(slog.DiscardHandler), "test").Configure(t.Context(), f.config)
-	if !errs.Is(err, errs.Invalid) {
-		t.Errorf("a newer format: %v", err)
+	for _, format := range []string{"2", "4"} {
+		f.write("station.tsv", []byte("name\tvalue\tcrc\nformat\t"+format+"\n"))
+		err = New(slog.New(slog.DiscardHandler), "test").Configure(t.Context(), f.config)
+		if !errs.Is(err, errs.Invalid) {
+			t.Errorf("format %s: %v", format, err)
+		}
 	}
 }
 

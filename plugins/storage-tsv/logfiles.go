@@ -120,9 +120,7 @@ func (s *Store) removeLogFile(o *object, name logfile.Name) error {
 	for _, e := range o.exports {
 		e.log.hold(name)
 	}
-	path := o.closedPath(name)
-	index := strings.TrimSuffix(path, ".tsv") + ".idx" // of an older version
-	return errors.Join(vfs.UnlessMissing(s.fs.Remove(path)), vfs.UnlessMissing(s.fs.Remove(index)))
+	return vfs.UnlessMissing(s.fs.Remove(o.closedPath(name)))
 }
 
 func (s *Store) tooOld(t int64, age time.Duration) bool {

@@ -138,7 +138,7 @@ func (s *Store) finishImports() error {
 		if err != nil {
 			return err
 		}
-		before, _ := text.ParseNumber(marker) // 0 where there was no object, and in folders of older builds
+		before, _ := text.ParseNumber(marker) // 0 if the object did not exist
 		if o := s.objects.get(name); o == nil || o.tip.Sequence <= before {
 			err = s.dropImport(name)
 			s.log.Warn("an import did not come to its end; what it left is removed", "object", name, "error", err)

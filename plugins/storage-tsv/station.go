@@ -19,7 +19,7 @@ const (
 	stationFile   = "station.tsv"
 	stationHeader = "name\tvalue\tcrc\n"
 	objectsFile   = "objects.tsv"
-	formatVersion = 3 // since commits have Due
+	formatVersion = 3 // formats 1 and 2 were never released
 )
 
 var objectsTable = table{name: objectsFile, header: objectsHeader, columns: objectsColumns}
@@ -36,7 +36,7 @@ func (s *Store) readStation() error {
 	if st := values["station"]; st != "" && st != string(s.station) {
 		return errs.New(errs.Invalid, "", "The data folder %s belongs to station %q, not to station %q.", s.dir, st, s.station)
 	}
-	if v, ok := text.ParseNumber([]byte(values["format"])); ok && v > formatVersion {
+	if v, ok := text.ParseNumber([]byte(values["format"])); ok && v != formatVersion {
 		return errs.New(errs.Invalid, "", "The data folder %s has format %d; this program knows format %d.", s.dir, v, formatVersion)
 	}
 	high, _ := text.ParseNumber([]byte(values["high"]))

@@ -28,7 +28,7 @@ func wantSealed(t *testing.T, m *memFS) {
 	kinds := map[string]int{}
 	for _, name := range m.files() {
 		dir, _, _ := strings.Cut(name, "/")
-		if ext := path.Ext(name); ext != ".tsv" && ext != ".idx" {
+		if path.Ext(name) != ".tsv" {
 			continue
 		}
 		for i, line := range bytes.Split(usedPart(m.find(name).data), []byte{'\n'}) {

@@ -10,8 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestWorkingFormat: how format 1 writes the version that a script file holds. Every
-// later version must go on reading it.
+// TestWorkingFormat checks how a row stores the version that the script file holds. Later releases must keep reading it.
 func TestWorkingFormat(t *testing.T) {
 	hash := strings.Repeat("ab", 32)
 	for row, want := range map[string]tip{

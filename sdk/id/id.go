@@ -81,7 +81,7 @@ func clip(s string) string {
 
 // Entry names one log entry for ever: the station that wrote it, the boot of that
 // station's storage, and the entry's place, from 1, among those that its objects wrote
-// there. Entries of older builds have their place among those of their object.
+// there.
 type Entry struct {
 	Station  Station
 	Boot     uint64

@@ -31,18 +31,18 @@ func TestCommonAncestor(t *testing.T) {
 		has  bool
 		from uint64
 	}{
-		"a beginning":               {copyAt(7, first.Sessions...), true, 7},
-		"the last commit of a run":  {first, true, 8},
-		"one that was forgotten":    {copyAt(9, first.Sessions...), false, 8},
-		"a beginning, of run 2":     {copyAt(10, second.Sessions...), true, 10},
-		"a forgotten one, of run 2": {second, false, 10},
-		"the same":                  {home, true, 15},
-		"more than the home has":    {copyAt(16, home.Sessions...), false, 15},
-		"another run at that place": {another, false, 5},
-		"nothing in common":         {copyAt(3, lineage.WriteSession{ID: 9}), false, 0},
-		"no copy":                   {lineage.Replica{}, true, 0},
-		"a copy of an older build":  {copyAt(4, lineage.ParseSessions("", lineage.At(1, 4))...), true, 4},
-		"one that was in epoch 7":   {copyAt(4, lineage.ParseSessions("", lineage.At(7, 4))...), false, 0},
+		"a beginning":                {copyAt(7, first.Sessions...), true, 7},
+		"the last commit of a run":   {first, true, 8},
+		"one that was forgotten":     {copyAt(9, first.Sessions...), false, 8},
+		"a beginning, of run 2":      {copyAt(10, second.Sessions...), true, 10},
+		"a forgotten one, of run 2":  {second, false, 10},
+		"the same":                   {home, true, 15},
+		"more than the home has":     {copyAt(16, home.Sessions...), false, 15},
+		"another run at that place":  {another, false, 5},
+		"nothing in common":          {copyAt(3, lineage.WriteSession{ID: 9}), false, 0},
+		"no copy":                    {lineage.Replica{}, true, 0},
+		"a replica without sessions": {copyAt(4, lineage.ParseSessions("", lineage.At(1, 4))...), true, 4},
+		"one that was in epoch 7":    {copyAt(4, lineage.ParseSessions("", lineage.At(7, 4))...), false, 0},
 	} {
 		if has := home.Contains(c.copy.Head()); has != c.has {
 			t.Errorf("%s: it is on the line: %t", name, has)

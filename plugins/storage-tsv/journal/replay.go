@@ -13,8 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// segments gives the numbers of the journal's segments, ascending. It removes
-// what a rewrite left that did not end, and the spare segments of older versions.
+// segments returns the journal's segment numbers in ascending order. It removes the temporary files of interrupted rewrites.
 func (j *Journal) segments() ([]uint64, error) {
 	names, err := j.FS.ReadDir("journal")
 	if err != nil {
@@ -25,7 +24,7 @@ func (j *Journal) segments() ([]uint64, error) {
 		digits, ok := strings.CutSuffix(name, ".tsv")
 		if n, err := strconv.ParseUint(digits, 10, 64); ok && err == nil && Name(n) == "journal/"+name {
 			list = append(list, n)
-		} else if strings.HasSuffix(name, ".tmp") || name == "spare.tsv" {
+		} else if strings.HasSuffix(name, ".tmp") {
 			if err := j.FS.Remove("journal/" + name); err != nil {
 				return nil, err
 			}

@@ -334,7 +334,7 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// TestForeignDatabase: what is another station's, or newer, is left as it is. What is older opens, and older programs refuse it then.
+// TestForeignDatabase checks that the store refuses a database of another station or format, and leaves it unchanged.
 func TestForeignDatabase(t *testing.T) {
 	f := newFixture(t)
 	f.must(commit("a", 1, 1))
@@ -364,11 +364,11 @@ func TestForeignDatabase(t *testing.T) {
 		return had
 	}
 	format("2")
-	if err := configure(plugin.Config{Station: station}); err != nil {
+	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "has format 2") {
 		t.Errorf("an older format: %v", err)
 	}
-	if had := format("4"); string(had) != "3" {
-		t.Errorf("a database of format 2 has format %s once it was opened, want 3", had)
+	if had := format("4"); string(had) != "2" {
+		t.Errorf("a refused database of format 2 now has format %s", had)
 	}
 	if err := configure(plugin.Config{Station: station}); !errs.Is(err, errs.Invalid) || !strings.Contains(err.Error(), "has format 4") {
 		t.Errorf("a newer format: %v", err)

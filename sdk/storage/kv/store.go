@@ -165,7 +165,7 @@ func (s *Store) start(w Writer, dir string) error {
 	switch {
 	case err != nil:
 		return err
-	case m[metaFormat] > formatVersion:
+	case m[metaFormat] != 0 && m[metaFormat] != formatVersion: // a new database has no format yet
 		return errs.New(errs.Invalid, "", "The database in %s has format %d; this program knows format %d.", dir, m[metaFormat], formatVersion)
 	case station != nil && string(station) != string(s.station):
 		return errs.New(errs.Invalid, "", "The data folder %s belongs to station %q, not to station %q.", dir, station, s.station)

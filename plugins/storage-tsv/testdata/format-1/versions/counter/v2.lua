@@ -1,2 +1,0 @@
--- ÿ not UTF-8
-return 2
