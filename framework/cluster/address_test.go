@@ -1,3 +1,5 @@
+//go:build external && linux
+
 package cluster
 
 import (
@@ -9,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestNoNetwork runs on a machine that has no network, which is a network namespace: nobody joins a station at "localhost".
@@ -16,6 +19,8 @@ func TestNoNetwork(t *testing.T) {
 	const child = "TEST_NO_NETWORK"
 	if os.Getenv(child) == "" {
 		t.Parallel()
+		testenv.Program(t, "unshare")
+		testenv.Program(t, "ip")
 		if out, err := exec.Command("unshare", "-rn", "sh", "-c", "ip link set lo up").CombinedOutput(); err != nil {
 			t.Skipf("this machine has no network namespaces for tests: %v %s", err, out)
 		}

@@ -210,7 +210,6 @@ function GET() return state.get("n", 0) end`
 // every refusal is a loop, and what ran is what was counted.
 func TestRandomCallsNeverDeadlock(t *testing.T) {
 	program := compile(t, follower)
-	testenv.Checks(t, 10, 100)
 	rapid.Check(t, func(rt *rapid.T) {
 		limits := patient()
 		limits.VMs = rapid.IntRange(1, 3).Draw(rt, "vms")

@@ -11,14 +11,12 @@ import (
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/storage"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestScan compares scan with a sorted slice, for keys and bounds that are
 // near each other.
 func TestScan(t *testing.T) {
 	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', 'b', 'ÿ', '\U0010ffff'}), 0, 3, -1)
-	testenv.Checks(t, 10, 100)
 	rapid.Check(t, func(t *rapid.T) {
 		l := newLive(storage.Object{})
 		var keys []string
@@ -58,7 +56,6 @@ func TestScan(t *testing.T) {
 // groups count the others.
 func TestGroups(t *testing.T) {
 	text := rapid.StringOfN(rapid.SampledFrom([]rune{'a', ':', '\U0010ffff'}), 0, 4, -1)
-	testenv.Checks(t, 10, 100)
 	rapid.Check(t, func(t *rapid.T) {
 		var l live
 		keys := rapid.SliceOfDistinct(text.Filter(func(s string) bool { return s != "" }), func(s string) string { return s }).Draw(t, "keys")
@@ -134,7 +131,6 @@ func TestForgetIsRare(t *testing.T) {
 // TestStampsSurviveUndo: whatever calls set, delete and take back, each key has the
 // stamp of its last committed change.
 func TestStampsSurviveUndo(t *testing.T) {
-	testenv.Checks(t, 10, 100)
 	rapid.Check(t, func(t *rapid.T) {
 		l := newLive(storage.Object{State: []storage.StateChange{
 			{Key: "a", Value: []byte("1"), Stamp: hlc.Stamp{Time: 1, Station: "s"}},

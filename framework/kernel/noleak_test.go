@@ -14,7 +14,6 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // route is a way by which one call could reach another, or one object another.
@@ -215,7 +214,7 @@ return m`
 // loaded before, one is loaded after.
 func TestNoLeak(t *testing.T) {
 	for _, r := range routes {
-		for _, e := range testenv.Some(endings, 3) {
+		for _, e := range endings {
 			t.Run(r.name+"/"+e.name, func(t *testing.T) { r.run(t, e) })
 		}
 	}

@@ -16,7 +16,6 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/storage/storagetest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 func stateChange(object id.Object, key string) model.StateChange {
@@ -29,7 +28,6 @@ func TestCopiesEqual(t *testing.T) {
 	disk := storagetest.NewMemory()
 	all := []*member{newMember(t, disk, "s1"), newMember(t, disk, "s2"), newMember(t, disk, "s3")}
 	run := 0
-	testenv.Checks(t, 10, 100)
 	rapid.Check(t, func(t *rapid.T) {
 		run++
 		object, epoch := id.Object(fmt.Sprintf("o%d", run)), uint64(1)

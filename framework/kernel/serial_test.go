@@ -21,8 +21,6 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var serialCalls = testenv.Count("serial-calls", 15, 400, "calls of each client in TestCallsLookAsIfOneRanAfterAnother")
-
 // planned does what a request says, step by step, and answers with what it has read. See data.replay.
 const planned = `
 local cache = {}
@@ -158,15 +156,17 @@ type world struct {
 	mu      sync.Mutex
 	batches int
 	of      map[id.Object]*history
+
+	random *rand.Rand
 }
 
 func newWorld(t *testing.T) *world {
-	w := &world{of: map[id.Object]*history{}}
+	w := &world{random: testenv.Rand(t), of: map[id.Object]*history{}}
 	for _, name := range []id.Object{"asked", "quiet"} {
 		w.of[name] = &history{logs: name == "asked", data: []data{{}}, changes: map[string]int{}}
 	}
 	w.station = newStation(t, patient(), func(m *storagetest.Memory) { m.OnCommit = w.commit })
-	wait := func() { time.Sleep(rand.N(3 * time.Millisecond)) }
+	wait := func() { time.Sleep(time.Duration(w.random.IntN(3000)) * time.Microsecond) }
 	for name := range w.of {
 		w.Serve(name, kernel.Source{Version: 1, Program: &waiting{Program: compile(t, planned), before: wait}})
 	}
@@ -244,13 +244,14 @@ func TestCallsLookAsIfOneRanAfterAnother(t *testing.T) {
 	checks := make([][]func(), clients)
 	var wg sync.WaitGroup
 	for client := range clients {
+		random := rand.New(rand.NewPCG(w.random.Uint64(), 0))
 		wg.Go(func() {
-			for n := range serialCalls() {
+			for n := range testenv.Size(40, 400) {
 				name, call := id.Object("asked"), fmt.Sprintf("%d-%d", client, n)
-				if rand.IntN(2) == 0 {
+				if random.IntN(2) == 0 {
 					name = "quiet"
 				}
-				checks[client] = append(checks[client], w.call(t, name, call, randomSteps(name)))
+				checks[client] = append(checks[client], w.call(t, name, call, randomSteps(random, name)))
 			}
 		})
 	}
@@ -267,9 +268,9 @@ func TestCallsLookAsIfOneRanAfterAnother(t *testing.T) {
 }
 
 // randomSteps gives what a call does. An entry is a change in an object whose log is read, and else none.
-func randomSteps(name id.Object) (steps []op) {
+func randomSteps(random *rand.Rand, name id.Object) (steps []op) {
 	kinds := "get get cached cached stat read wait wait wait "
-	writes := rand.IntN(3) == 0
+	writes := random.IntN(3) == 0
 	switch {
 	case name == "quiet":
 		kinds += "log log "
@@ -283,17 +284,17 @@ func randomSteps(name id.Object) (steps []op) {
 	}
 	all := strings.Fields(kinds)
 	steps = append(steps, op{What: "all"})
-	for range 2 + rand.IntN(5) {
-		s := op{What: all[rand.IntN(len(all))]}
+	for range 2 + random.IntN(5) {
+		s := op{What: all[random.IntN(len(all))]}
 		switch s.What {
 		case "get", "cached", "set":
-			s.Key = fmt.Sprint("k", 1+rand.IntN(4))
+			s.Key = fmt.Sprint("k", 1+random.IntN(4))
 		case "stat", "read", "put":
-			s.Key = fmt.Sprint("f", 1+rand.IntN(2))
+			s.Key = fmt.Sprint("f", 1+random.IntN(2))
 		}
 		steps = append(steps, s)
 	}
-	switch n := rand.IntN(100); {
+	switch n := random.IntN(100); {
 	case n < 2:
 		steps = append(steps, op{What: "compute"})
 	case n < 3:
@@ -301,7 +302,7 @@ func randomSteps(name id.Object) (steps []op) {
 	case n < 6:
 		return append(steps, op{What: "fail"})
 	case n < 16 && name == "asked":
-		steps = append(steps, op{What: "ask", Steps: randomSteps("quiet")})
+		steps = append(steps, op{What: "ask", Steps: randomSteps(random, "quiet")})
 	}
 	return append(steps, op{What: "get", Key: "k1"}, op{What: "cached", Key: "k2"})
 }
@@ -323,7 +324,7 @@ function PUT() wait(); state.incr("n"); wait() end`)
 	var wg sync.WaitGroup
 	for i := range 8 {
 		wg.Go(func() {
-			for range serialCalls() {
+			for range testenv.Size(40, 400) {
 				r, err := s.call([]id.Object{"x", "y"}[i%2], "POST")
 				if answer := string(r.Body); err != nil || answer != "204" && answer != "508" {
 					t.Errorf("the other object answers %s, %v", answer, err)

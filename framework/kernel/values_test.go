@@ -17,7 +17,6 @@ import (
 // refused with the path of the culprit, and changes nothing.
 func TestStateValuesReadTheSameEverywhere(t *testing.T) {
 	testenv.SkipIfRace(t)
-	testenv.Checks(t, 10, 100)
 	rapid.Check(t, func(rt *rapid.T) {
 		values := rapid.SliceOfN(luaValues(), 1, 12).Draw(rt, "values")
 		refusals := rapid.SliceOfN(luaRefusals(), 1, 8).Draw(rt, "refusals")

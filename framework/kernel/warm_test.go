@@ -47,10 +47,7 @@ func TestDurableCommitsAreLetGo(t *testing.T) {
 // Objects that were called once do not stay in memory, and answer as before.
 func TestManyObjectsNeedTheBudgetOnly(t *testing.T) {
 	testenv.SkipIfRace(t)
-	objects, budget := 2_500, 2<<20
-	if testenv.All() {
-		objects, budget = 10_000, 8<<20
-	}
+	objects, budget := testenv.Size(2_500, 10_000), testenv.Size(2<<20, 8<<20)
 	limits := kernel.DefaultLimits()
 	limits.Warm = budget
 	s := newStation(t, limits, nil)

@@ -1,7 +1,6 @@
 package luahost
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -13,20 +12,12 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var (
-	benign     = testenv.Count("benign", 20, benignInputs, "inputs of TestBenign for each function")
-	benignSeed = flag.Uint64("benign-seed", 0, "of the inputs of TestBenign, 0 for another one each time")
-)
-
 // TestBenign: what scripts ask of the functions that are our own gives what the
 // unmodified library gives, or an error where that raises one. DESIGN.md lists
 // what the generators leave out, with the reasons.
 func TestBenign(t *testing.T) {
-	seed := *benignSeed
-	if seed == 0 {
-		seed = uint64(time.Now().UnixNano())
-	}
-	t.Logf("-benign-seed %d, %d inputs for each function", seed, benign())
+	seed := testenv.Seed(t)
+	inputs := testenv.Size(100, 10_000) // for each function
 	for i, f := range []struct {
 		name string
 		make func(g *gen) string
@@ -37,9 +28,9 @@ func TestBenign(t *testing.T) {
 		t.Run(f.name, func(t *testing.T) {
 			g := &gen{Rand: rand.New(rand.NewPCG(seed, uint64(i)))}
 			values, raised := 0, 0
-			for n := 0; n < benign(); {
+			for n := 0; n < inputs; {
 				var calls []string
-				for ; len(calls) < 200 && n < benign(); n++ {
+				for ; len(calls) < 200 && n < inputs; n++ {
 					calls = append(calls, f.make(g))
 				}
 				ours, theirs := runBoth(t, calls)
@@ -54,7 +45,7 @@ func TestBenign(t *testing.T) {
 					}
 				}
 			}
-			if values < benign()/2 {
+			if values < inputs/2 {
 				t.Errorf("%d inputs gave values and %d raised: that is not benign", values, raised)
 			}
 		})

@@ -162,13 +162,8 @@ func (w *writer) expand(placeholder byte, levels int) string {
 // TestGrammar: what the grammar makes is Lua, and uses every function there is.
 func TestGrammar(t *testing.T) {
 	testenv.SkipIfRace(t)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	random := rand.New(rand.NewPCG(seed, 0))
-	number := 300
-	if testenv.All() {
-		number = 1000
-	}
+	random := testenv.Rand(t)
+	number := testenv.Size(300, 1000)
 	// By chance so many programs may lack a function. A hundred times as many do not.
 	unused := slices.Clone(names)
 	for n := 0; n < number || len(unused) > 0 && n < 100*number; n++ {

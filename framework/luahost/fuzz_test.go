@@ -11,10 +11,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var (
-	programs    = testenv.Count("programs", 30, programsDrawn, "random programs of TestPrograms; TestLikeLua and TestGotoLikeLua take more")
-	programSeed = flag.Uint64("program-seed", 0, "of the programs of these, 0 for another one each time")
-)
+// randomPrograms is the number of programs in TestPrograms. The comparisons with Lua derive their counts from it.
+var randomPrograms = testenv.Size(200, 20_000)
 
 // survive runs a program in the child and fails where that did not contain it.
 func (n *nursery) survive(t *testing.T, source string) report {
@@ -55,24 +53,14 @@ func FuzzProgram(f *testing.F) {
 	})
 }
 
-// drawn gives the choices of n programs.
-func drawn(t *testing.T, n int) *rand.Rand {
-	seed := *programSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("-program-seed %d, %d programs", seed, n)
-	return rand.New(rand.NewPCG(seed, 0))
-}
-
 // TestPrograms does what FuzzProgram does with a number of random programs. They
 // must be such that all ways to end are met.
 func TestPrograms(t *testing.T) {
-	random := drawn(t, programs())
+	random := testenv.Rand(t)
 	var n nursery
 	t.Cleanup(n.stop)
 	ended, peak := map[string]int{}, 0
-	for range programs() {
+	for range randomPrograms {
 		r := n.survive(t, write(randomChoices(random)))
 		for _, run := range r.Runs {
 			ended[run.Code]++
@@ -83,8 +71,8 @@ func TestPrograms(t *testing.T) {
 		t.Logf("%6d %s", ended[code], code)
 	}
 	t.Logf("the child took %d MiB at most", peak>>20)
-	calls := 8 * programs()
-	if ended[""] < calls/4 || ended["script_failed"] < calls/20 || programs() >= 200 && ended["step_limit"] == 0 { // one program in 15 meets that
+	calls := 8 * randomPrograms
+	if ended[""] < calls/4 || ended["script_failed"] < calls/20 || ended["step_limit"] == 0 { // one program in 15 meets that
 		t.Error("the programs end in too few ways")
 	}
 }

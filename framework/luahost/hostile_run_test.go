@@ -2,8 +2,6 @@ package luahost
 
 import (
 	"context"
-	"flag"
-	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -61,11 +59,6 @@ func attack(s hostileScript, limits Limits) (code string, err error) {
 	return errs.From(err).CodeOf(), err
 }
 
-var (
-	hostiles    = testenv.Count("hostile", 6, hostilesDrawn, "scripts of TestHostileScripts, drawn; 0 for all")
-	hostileSeed = flag.Uint64("hostile-seed", 0, "of the draw, 0 for another one each time")
-)
-
 // TestHostileScripts runs attacks, each on a VM of its own: it ends soon, with the
 // error of the limit that it broke. Where that is not the time, there is far more of it than a
 // station gives, so that a busy machine ends none by that.
@@ -79,15 +72,6 @@ func TestHostileScripts(t *testing.T) {
 			t.Errorf("%s stands twice, or no limit ends it", s.Name)
 		}
 		names[s.Name] = true
-	}
-	if hostiles() > 0 {
-		seed := *hostileSeed
-		if seed == 0 {
-			seed = rand.Uint64()
-		}
-		t.Logf("-hostile-seed %d", seed)
-		rand.New(rand.NewPCG(seed, 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-		all = all[:hostiles()]
 	}
 	for _, s := range all {
 		t.Run(s.Name, func(t *testing.T) {
@@ -126,7 +110,7 @@ func TestNearScripts(t *testing.T) {
 	limits := DefaultLimits()
 	limits.Time = time.Minute
 	_, near := hostileScripts(t)
-	for _, s := range testenv.Some(near, 2) {
+	for _, s := range near {
 		t.Run(s.Name, func(t *testing.T) {
 			began := time.Now()
 			if _, err := attack(s, limits); err != nil {

@@ -45,7 +45,7 @@ func TestJumps(t *testing.T) {
 		local y
 		%
 		return table.concat(out, ",")`
-	for _, loop := range testenv.Some(loops, 5) {
+	for _, loop := range loops {
 		for _, outer := range []string{"LOOP", "for i = 1, 2 do t.calls = 0 LOOP end", "while x do LOOP x = nil end", "repeat LOOP until true"} {
 			for _, statement := range jumpFirst {
 				program := func(before string) string {

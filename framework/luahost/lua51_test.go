@@ -1,3 +1,5 @@
+//go:build external
+
 package luahost
 
 import (
@@ -84,8 +86,8 @@ func TestGotoLikeLua(t *testing.T) { likeLua(t, "lua5.2", gotoRules) }
 // likeLua compares what random programs print here and in an interpreter, and shows the shortest that differs.
 func likeLua(t *testing.T, interpreter string, rules map[byte]rule) {
 	testenv.SkipIfRace(t)
-	number := max(500, programs())
-	random := drawn(t, number)
+	number := max(500, randomPrograms)
+	random := testenv.Rand(t)
 	differ, shortest, difference := 0, "", ""
 	const together = 20
 	for n := 0; n < number; n += together {
@@ -112,13 +114,10 @@ func likeLua(t *testing.T, interpreter string, rules map[byte]rule) {
 	}
 }
 
-// runLua gives what a program prints in an interpreter. Where there is none the test is skipped.
+// runLua returns what a program prints in an interpreter.
 func runLua(t *testing.T, interpreter, program string) string {
 	t.Helper()
-	path, err := exec.LookPath(interpreter)
-	if err != nil {
-		t.Skipf("this system has no %s to compare with", interpreter)
-	}
+	path := testenv.Program(t, interpreter)
 	command := exec.CommandContext(t.Context(), path, "-")
 	command.Stdin = strings.NewReader(program)
 	printed, err := command.CombinedOutput()

@@ -2,7 +2,6 @@ package luahost
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"runtime"
 	"strings"
 	"testing"
@@ -11,7 +10,6 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // inUse gives the bytes of everything alive in this process.
@@ -53,8 +51,6 @@ func peak(t *testing.T, o *fake, body string) (more int64, r model.Result, err *
 
 // big is a JSON text of about n bytes that becomes many small tables.
 func big(n int) string { return "[" + strings.Repeat("{},", n/3) + "{}]" }
-
-var bombsFlag = testenv.Count("bombs", 1, bombsDrawn, "bombs of TestMemoryBombs, drawn; 0 for all")
 
 // TestMemoryBombs: each ends with the named limit, before the process holds
 // four times the VM's budget; the script beside it stays just below and runs.
@@ -183,12 +179,6 @@ func TestMemoryBombs(t *testing.T) {
 		{"print", "local s = ('x'):rep(1e6) print(" + strings.TrimSuffix(strings.Repeat("s,", 100), ",") + ")", "log_message_limit",
 			"print(('x'):rep(8000)) return 1"},
 		{"fail", "fail(400, 'big', ('\\255x'):rep(5e6))", "big", "return 1"},
-	}
-	if n := min(bombsFlag(), len(bombs)); n > 0 {
-		seed := rand.Uint64()
-		t.Logf("%d bombs, drawn with the seed %d", n, seed)
-		rand.New(rand.NewPCG(seed, 0)).Shuffle(len(bombs), func(i, j int) { bombs[i], bombs[j] = bombs[j], bombs[i] })
-		bombs = bombs[:n]
 	}
 	for _, c := range bombs {
 		t.Run(c.name, func(t *testing.T) {

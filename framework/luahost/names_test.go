@@ -1,7 +1,6 @@
 package luahost
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/dbbasic/station/sdk/errs"
@@ -87,19 +86,6 @@ func TestErrorsNameTheVariable(t *testing.T) {
 	for _, m := range mistakes {
 		_ = wantError(t, newFake(), "\n"+m.body, errs.Script, m.message)
 		want(t, newFake(), "local ok, e = pcall(function() "+m.body+"\nend) return { ok, (e:gsub('^.*lua:%d+: ', '')) }", `[false,"`+m.message+`"]`)
-	}
-}
-
-// TestMistakesOfLua: the expected texts are those of Lua 5.1.
-func TestMistakesOfLua(t *testing.T) {
-	var program strings.Builder
-	for _, m := range mistakes {
-		program.WriteString("print((select(2, pcall(function() " + m.body + "\nend)):gsub('^.-:%d+: ', '')))\n")
-	}
-	for i, text := range strings.Split(strings.TrimSpace(runLua(t, "lua5.1", program.String())), "\n") {
-		if text != mistakes[i].message {
-			t.Errorf("%s\n got %s\nwant %s", mistakes[i].body, text, mistakes[i].message)
-		}
 	}
 }
 

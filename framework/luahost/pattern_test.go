@@ -87,7 +87,7 @@ func TestHostileText(t *testing.T) {
 	testenv.SkipIfRace(t)
 	const a30 = `local a = ("a"):rep(30000) `
 	type attack struct{ body, code string }
-	for _, c := range testenv.Some([]attack{
+	for _, c := range []attack{
 		// Patterns that backtrack.
 		{a30 + `a:find(".-.-.-.-b")`, ""},
 		{a30 + `a:find(".*.*.*.*b")`, ""},
@@ -151,7 +151,7 @@ func TestHostileText(t *testing.T) {
 		{`local t = {} for i = 1, 50000 do t[i] = i end for i = 50000, 2, -1 do t[i] = nil end while true do table.getn(t) end`, ""},
 		{`local t = {} for i = 1, 50000 do t[i] = i end while true do select("#", unpack(t)) end`, ""},
 		{`local t = {} for i = 1, 200 do t[i] = 65 end while true do string.char(unpack(t)) end`, ""},
-	}, 8) {
+	} {
 		hostileText(t, c.body, c.code, 1_000_000, time.Minute)
 		hostileText(t, c.body, c.code, 1<<60, 50*time.Millisecond)
 		if c.code == "script_failed" { // which the others would catch
@@ -167,10 +167,7 @@ func TestHostileText(t *testing.T) {
 // three times in a row does it by itself.
 func hostileText(t *testing.T, body, code string, steps int64, limit time.Duration) {
 	t.Helper()
-	late := 500 * time.Millisecond
-	if !testenv.All() {
-		late = slack
-	}
+	late := testenv.Size(slack, 500*time.Millisecond) // only the soak run may assume an idle machine
 	l, by := DefaultLimits(), "step_limit"
 	if l.Steps, l.Time = steps, limit; limit < time.Second {
 		by = "time_limit"

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // resident gives what the Go runtime has of the system, and has not given back.
@@ -22,7 +21,6 @@ func resident() int64 {
 // TestSixteenAtOnce runs 16 bombs at a time, again and again: each ends with a
 // limit, the process stays under 1 GiB, and gives back what it took.
 func TestSixteenAtOnce(t *testing.T) {
-	testenv.Long(t)
 	bombs := []string{
 		"local t = {} for i = 1, 1e7 do t[i] = ('x'):rep(1e5) end",
 		"local t = {} for i = 1, 1e7 do t[i] = { name = 'x', at = i } end",

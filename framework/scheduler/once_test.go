@@ -26,8 +26,6 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var onceSeeds = testenv.Count("once-seeds", 6, 40, "random histories in TestSideEffectsHappenOnce")
-
 // planRunner executes a plan: a string with one letter for each step. Every POST has a label that names its call or job
 // attempt and its step, followed by a random and a state-derived value that would differ in a rerun.
 const planRunner = `
@@ -135,7 +133,7 @@ func TestSideEffectsHappenOnce(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for seed := range onceSeeds() {
+	for seed := range testenv.Size(10, 200) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := &twoStations{

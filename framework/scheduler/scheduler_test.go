@@ -219,14 +219,12 @@ func TestKillingJob(t *testing.T) {
 	})
 }
 
-var startObjects = testenv.Count("start-objects", 1000, 100_000, "objects of TestStartReadsFew")
-
 // Only objects that have something to do are read.
 func TestStartReadsFew(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMachine(t)
 		var objects []id.Object
-		for i := range startObjects() {
+		for i := range testenv.Size(1000, 100_000) {
 			objects = append(objects, id.Object(fmt.Sprint("o", i)))
 		}
 		r := m.start(objects...)

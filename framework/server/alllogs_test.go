@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"slices"
 	"strings"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const chatty = `function GET(request) log.info(request.text or "said", { n = request.n }) return "ok" end
@@ -75,11 +75,12 @@ func TestAllLogs(t *testing.T) {
 		text string
 	}
 	var all []row
+	random := testenv.Rand(t)
 	for _, object := range []id.Object{"a", "b", "c", "lib_m"} {
 		var times []int64
 		at := int64(1000)
 		for i := range 40 {
-			at += rand.Int64N(3)
+			at += random.Int64N(3)
 			times = append(times, at)
 			all = append(all, row{at, fmt.Sprintf("%s %d", object, i)})
 		}

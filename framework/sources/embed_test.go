@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"os"
-	"os/exec"
 	"slices"
 	"strings"
 	"sync"
@@ -158,38 +157,6 @@ func TestNoMixture(t *testing.T) {
 	if n := len(b.versions("shop")); n != 4 {
 		t.Errorf("there are %d versions", n)
 	}
-}
-
-// One `git checkout` changes a script and its page at once.
-func TestGitCheckout(t *testing.T) {
-	if _, err := exec.LookPath("git"); err != nil {
-		t.Skip("git is not installed")
-	}
-	b := newBench(t)
-	git := func(args ...string) {
-		t.Helper()
-		cmd := exec.Command("git", append([]string{"-c", "user.name=t", "-c", "user.email=t@t", "-C", b.dir}, args...)...)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("git %v: %v\n%s", args, err, out)
-		}
-	}
-	git("init", "-q")
-	b.stop()
-	for _, name := range []string{"one", "two"} {
-		b.write("shop.lua", shows(name, "page.html"))
-		b.write("shop/page.html", name)
-		git("add", "shop.lua", "shop")
-		git("commit", "-qm", name)
-		git("branch", name)
-	}
-	b.stop = b.Watch(t.Context())
-	b.expect("shop", "two two")
-	end := b.watchFor("shop", "one one", "two two")
-	for _, name := range []string{"one", "two", "one"} {
-		git("checkout", "-q", name)
-		b.expect("shop", name+" "+name)
-	}
-	end()
 }
 
 // A rollback gives the object its own texts back, and leaves those that all share.

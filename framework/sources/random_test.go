@@ -2,7 +2,6 @@ package sources
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -17,11 +16,6 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/testenv"
-)
-
-var (
-	liveRounds = testenv.Count("live-rounds", 3, 12, "rounds of changes in TestRandomChanges")
-	liveSeed   = flag.Uint64("live-seed", 0, "seed of TestRandomChanges; 0 means a new one")
 )
 
 // changes is one object that is changed at random, and what may have become of it.
@@ -234,17 +228,13 @@ func (c *changes) history() {
 // the file holds the newest version, or says why not; after all of them each change
 // that was acknowledged is a version, once, and nothing came back by itself.
 func TestRandomChanges(t *testing.T) {
-	seed := *liveSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("go test ./framework/sources -run TestRandomChanges -args -live-rounds %d -live-seed %d", liveRounds(), seed)
+	seed := testenv.Seed(t)
 	c := &changes{written: map[string]writing{}, minted: map[uint64]string{}, rolled: map[uint64]bool{}}
 	c.written[returns("begin")] = writing{loads: true}
 	c.bench = newBench(t, "a.lua", returns("begin"))
 	c.rest()
 	r := rand.New(rand.NewPCG(seed, 0))
-	for round := range liveRounds() {
+	for round := range testenv.Size(12, 400) {
 		if c.troubleOf("a").Kind == Conflict && r.IntN(3) > 0 { // whose edit it is gives it up
 			c.must(os.Remove(c.path("a.lua")))
 			c.until("the conflict is over", func() bool { return c.troubleOf("a").Kind == "" })

@@ -35,7 +35,7 @@ func checkout(release, scripts int) map[string]string {
 
 // copyOver brings a folder from one release to the next, file by file in any order, and
 // gives the longest time in which nothing changed.
-func (b *bench) copyOver(from, to map[string]string) (pause time.Duration) {
+func (b *bench) copyOver(random *rand.Rand, from, to map[string]string) (pause time.Duration) {
 	b.t.Helper()
 	var all []string
 	for path := range to {
@@ -46,7 +46,7 @@ func (b *bench) copyOver(from, to map[string]string) (pause time.Duration) {
 			all = append(all, path)
 		}
 	}
-	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	last := time.Now()
 	for _, path := range all {
 		if text, stays := to[path]; stays {
@@ -57,7 +57,7 @@ func (b *bench) copyOver(from, to map[string]string) (pause time.Duration) {
 		}
 		pause = max(pause, time.Since(last))
 		last = time.Now()
-		time.Sleep(time.Duration(rand.IntN(4)) * time.Millisecond)
+		time.Sleep(time.Duration(random.IntN(4)) * time.Millisecond)
 	}
 	return pause
 }
@@ -77,10 +77,8 @@ func TestCheckout(t *testing.T) {
 	for i := range scripts {
 		objects = append(objects, id.Object(fmt.Sprintf("s%d", i)))
 	}
-	releases := 2
-	if testenv.All() {
-		releases = 5
-	}
+	releases := testenv.Size(2, 5)
+	random := testenv.Rand(t)
 	for release := 1; release <= releases; release++ {
 		before := map[id.Object]uint64{}
 		for _, object := range objects {
@@ -104,7 +102,7 @@ func TestCheckout(t *testing.T) {
 			}
 		})
 		next := checkout(release, scripts)
-		pause := b.copyOver(files, next)
+		pause := b.copyOver(random, files, next)
 		files = next
 		for _, object := range objects {
 			b.expect(object, fmt.Sprint(release))

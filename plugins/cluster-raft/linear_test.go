@@ -2,7 +2,6 @@ package clusterraft
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strconv"
@@ -14,9 +13,8 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/dbbasic/station/sdk/cluster"
+	"github.com/dbbasic/station/sdk/testenv"
 )
-
-var histories = flag.Int("histories", 20, "random histories of TestLinearizable")
 
 // keys are those that the clients change.
 var keys = [2]string{"x", "y"}
@@ -69,8 +67,9 @@ type faults struct {
 // TestLinearizable: clients change and read while leaders are killed and stations parted from each
 // other, and lose a fifth of the answers. What they see could have happened one after the other.
 func TestLinearizable(t *testing.T) {
-	for i := range *histories {
-		if h := newHistory(t, faults{}); !porcupine.CheckEvents(model, h.events) {
+	random := testenv.Rand(t)
+	for i := range testenv.Size(10, 200) {
+		if h := newHistory(t, random, faults{}); !porcupine.CheckEvents(model, h.events) {
 			t.Fatalf("history %d is not linearizable:\n%s", i, h)
 		}
 	}
@@ -82,8 +81,9 @@ func TestFaultsAreFound(t *testing.T) {
 		"a condition is not checked":   {careless: true},
 		"an old leader answers a read": {staleRead: true},
 	} {
+		random := testenv.Rand(t)
 		n := 1
-		for ; n < 100 && porcupine.CheckEvents(model, newHistory(t, f).events); n++ {
+		for ; n < 100 && porcupine.CheckEvents(model, newHistory(t, random, f).events); n++ {
 		}
 		if n == 100 {
 			t.Errorf("all histories look linearizable although %s", what)
@@ -96,6 +96,7 @@ func TestFaultsAreFound(t *testing.T) {
 type history struct {
 	*stations
 	faults  faults
+	random  *rand.Rand
 	clients sync.WaitGroup
 
 	mu     sync.Mutex
@@ -103,8 +104,8 @@ type history struct {
 }
 
 // newHistory makes one, of about half a minute.
-func newHistory(t *testing.T, f faults) *history {
-	h := &history{faults: f}
+func newHistory(t *testing.T, random *rand.Rand, f faults) *history {
+	h := &history{faults: f, random: random}
 	synctest.Test(t, func(t *testing.T) {
 		h.stations = newThree(t)
 		for client := range 4 {
@@ -118,6 +119,11 @@ func newHistory(t *testing.T, f faults) *history {
 		h.trouble(done)
 	})
 	return h
+}
+
+// upTo returns a random duration below limit.
+func (h *history) upTo(limit time.Duration) time.Duration {
+	return time.Duration(h.random.Int64N(int64(limit)))
 }
 
 func (h *history) String() (text string) {
@@ -143,20 +149,20 @@ func (h *history) trouble(done <-chan struct{}) {
 		select {
 		case <-done:
 			return
-		case <-time.After(rand.N(3 * time.Second)):
+		case <-time.After(h.upTo(3 * time.Second)):
 		}
-		victim := h.ids()[rand.IntN(3)]
-		if rand.IntN(3) > 0 {
+		victim := h.ids()[h.random.IntN(3)]
+		if h.random.IntN(3) > 0 {
 			victim = h.leader()
 		}
-		switch rand.IntN(3) {
+		switch h.random.IntN(3) {
 		case 0:
 			h.kill(victim)
-			time.Sleep(rand.N(4 * time.Second))
+			time.Sleep(h.upTo(4 * time.Second))
 			h.start(cluster.Open{ID: victim})
 		case 1:
 			h.network.Disconnect(victim)
-			time.Sleep(rand.N(4 * time.Second))
+			time.Sleep(h.upTo(4 * time.Second))
 			h.network.Connect(victim)
 		case 2:
 			_ = h.at(victim).node.Load().raft.Snapshot().Error() // there may be nothing new
@@ -169,10 +175,10 @@ func (h *history) client(number int) {
 	var last world
 	var leader string // as far as the client knows
 	for n := range 20 {
-		time.Sleep(rand.N(500 * time.Millisecond))
-		o := operation{key: rand.IntN(len(keys))}
-		if number > 0 && rand.IntN(3) > 0 {
-			o.value, o.conditional = number*100+n+1, rand.IntN(2) > 0
+		time.Sleep(h.upTo(500 * time.Millisecond))
+		o := operation{key: h.random.IntN(len(keys))}
+		if number > 0 && h.random.IntN(3) > 0 {
+			o.value, o.conditional = number*100+n+1, h.random.IntN(2) > 0
 			o.revision = last.revisions[o.key]
 		}
 		id := h.note(number, porcupine.CallEvent, 0, o)
@@ -206,17 +212,17 @@ func (h *history) ask(id string, o operation, leader *string) result {
 			c.ID = fmt.Sprintf("%s-%d", id, try)
 		}
 		ids := h.ids()
-		at := ids[rand.IntN(len(ids))]
+		at := ids[h.random.IntN(len(ids))]
 		r := h.at(at)
 		if r == nil {
 			continue // it was killed just now
 		}
 		changed, err := r.Change(h.Context(), c)
-		if err == nil && rand.IntN(5) > 0 {
+		if err == nil && h.random.IntN(5) > 0 {
 			*leader = at
 			return result{known: true, changed: changed, read: r.world()}
 		}
-		time.Sleep(rand.N(100 * time.Millisecond))
+		time.Sleep(h.upTo(100 * time.Millisecond))
 	}
 	return result{}
 }

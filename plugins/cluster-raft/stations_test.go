@@ -15,6 +15,7 @@ import (
 
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // stations are the plugins of a cluster, in a bubble of testing/synctest, where an election costs no time.
@@ -22,6 +23,7 @@ type stations struct {
 	*testing.T
 	network *clustertest.Network
 	disks   map[string]memory
+	delays  *rand.Rand
 
 	mu      sync.Mutex
 	running map[string]*Raft
@@ -36,6 +38,7 @@ type memory struct {
 
 func newStations(t *testing.T) *stations {
 	s := &stations{T: t, network: clustertest.NewNetwork(), disks: map[string]memory{}, running: map[string]*Raft{}}
+	s.delays = testenv.Rand(t)
 	t.Cleanup(func() {
 		for _, id := range s.ids() {
 			s.kill(id)
@@ -75,7 +78,7 @@ func (s *stations) start(o cluster.Open) *Raft {
 		disk = memory{raft.NewInmemStore(), raft.NewInmemSnapshotStore()}
 		s.disks[o.ID] = disk
 	}
-	o.Network = slow{s.network.Join(o.ID)}
+	o.Network = slow{s.network.Join(o.ID), s.delays}
 	s.network.Connect(o.ID)
 	r := New(slog.New(slog.DiscardHandler), "test")
 	n, err := openNode(o, r.state, disk, logger(r.log))
@@ -161,16 +164,22 @@ func (s *stations) knows(id string, value int) {
 }
 
 // slow is a network on which each message takes up to 2 ms.
-type slow struct{ cluster.Network }
+type slow struct {
+	cluster.Network
+	delays *rand.Rand
+}
 
 func (s slow) Accept() (net.Conn, error) {
 	c, err := s.Network.Accept()
-	return slowConn{c}, err
+	return slowConn{c, s.delays}, err
 }
 
-type slowConn struct{ net.Conn }
+type slowConn struct {
+	net.Conn
+	delays *rand.Rand
+}
 
 func (c slowConn) Write(b []byte) (int, error) {
-	time.Sleep(rand.N(2 * time.Millisecond))
+	time.Sleep(time.Duration(c.delays.Int64N(int64(2 * time.Millisecond))))
 	return c.Conn.Write(b)
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -435,22 +434,16 @@ func crashRun(t testing.TB, seed uint64, at int, f fate, renamed map[string]int)
 	return came
 }
 
-var (
-	crashSeeds  = flag.Int("crash-seeds", 1, "workloads of TestCrashEverywhere")
-	crashEvery  = testenv.Count("crash-every", 40, 4, "TestCrashEverywhere crashes at one operation of so many, drawn")
-	crashPoints = flag.Int("crash-points", 0, "crashes that TestCrashEverywhere must reach")
-)
-
-// TestCrashEverywhere crashes at every operation of a workload, or at one of -crash-every: each commit
+// TestCrashEverywhere crashes at every operation of a workload, or at every 20th without the soak tag: each commit
 // that was acknowledged is there, whole, and nothing else is; where commits are
 // not synced one by one, a power cut takes only the last of them.
 func TestCrashEverywhere(t *testing.T) {
 	testenv.SkipIfRace(t)
-	seeds := uint64(*crashSeeds)
+	seeds, stride, minRuns := testenv.Size[uint64](1, 20), testenv.Size(20, 1), testenv.Size(1, 2000)
 	runs, renamed := 0, map[string]int{}
 	for seed := range seeds {
 		for _, f := range []fate{lost, killed, mixed} {
-			for at := 1 + rand.IntN(crashEvery()); ; at += crashEvery() {
+			for at := 1 + int(f)*stride/3; ; at += stride {
 				came := false
 				name := fmt.Sprintf("seed %d, fate %d, operation %d", seed, f, at)
 				if !t.Run(name, func(t *testing.T) { came = crashRun(t, seed, at, f, renamed) }) || !came {
@@ -464,7 +457,7 @@ func TestCrashEverywhere(t *testing.T) {
 	if renamed["middle.tsv"] < runs || renamed["base.tsv"] < runs/2 {
 		t.Error("too few merges for a test of them")
 	}
-	if runs < *crashPoints {
-		t.Errorf("%d crash points; want at least %d", runs, *crashPoints)
+	if runs < minRuns {
+		t.Errorf("%d crash points; want at least %d", runs, minRuns)
 	}
 }

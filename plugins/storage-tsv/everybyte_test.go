@@ -18,7 +18,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var damageStride = testenv.Count("damage-stride", 1009, 101, "TestEveryByte damages one byte of so many")
+// damageStride is the distance between the bytes that TestEveryByte damages.
+var damageStride = testenv.Size(1009, 1)
 
 // stroke is one damage: a byte of a file changed, or the file cut before it.
 type stroke struct {
@@ -183,7 +184,7 @@ func TestEveryByte(t *testing.T) {
 			t.Run(journal+"/"+name, func(t *testing.T) {
 				good := p.fs.find(name).data
 				used := len(bytes.TrimRight(good, "\n")) + 1 // a segment is filled with newlines
-				for at := runs % damageStride(); at < min(used, len(good)); at += damageStride() {
+				for at := runs % damageStride; at < min(used, len(good)); at += damageStride {
 					for _, how := range slices.Sorted(maps.Keys(hows)) {
 						runs++
 						p.strike(t, stroke{name, at, how})

@@ -296,13 +296,11 @@ func TestUnusableLevel(t *testing.T) {
 	}
 }
 
-var hotKey = testenv.Count("hot-key", 5_000, 20_000, "times that TestHotKey increments its counter")
-
 // TestHotKey increments one counter many times, a million in a soak: what is left
 // on disk is bounded by the figures, and not by the count.
 func TestHotKey(t *testing.T) {
 	testenv.SkipIfRace(t)
-	times := hotKey()
+	times := testenv.Size(5_000, 1_000_000)
 	f := newFolder(t)
 	s := f.open()
 	s.levels = levelSizes{recent: 4 << 10, middle: 8 << 10}
@@ -397,10 +395,7 @@ func TestReadersAndMerges(t *testing.T) {
 			}
 		})
 	}
-	commits := uint64(200)
-	if testenv.All() {
-		commits = 600
-	}
+	commits := testenv.Size[uint64](200, 600)
 	for n := uint64(2); n < commits; n++ {
 		setKeys(t, s, n, slices.Compact(slices.Sorted(slices.Values([]string{keys[n%300], keys[n*7%300], keys[(n*n+1)%300]})))...)
 	}
@@ -412,7 +407,6 @@ func TestReadersAndMerges(t *testing.T) {
 // rounds, closes and kills.
 func TestStateProperty(t *testing.T) {
 	testenv.SkipIfRace(t)
-	testenv.Checks(t, 3, checks)
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, err := os.MkdirTemp(t.TempDir(), "")
 		if err != nil {

@@ -217,10 +217,7 @@ func TestReadersWhileFilesClose(t *testing.T) {
 			}
 		})
 	}
-	commits := 100
-	if testenv.All() {
-		commits = 400
-	}
+	commits := testenv.Size(100, 400)
 	n := uint64(0)
 	for life := range uint64(3) {
 		for range commits {

@@ -14,8 +14,6 @@ import (
 
 // TestContract holds unusual stores to the contract; TestConformanceThroughGRPC does one with the usual settings.
 func TestContract(t *testing.T) {
-	testenv.Long(t)
-	testenv.Checks(t, 3, checks)
 	for name, open := range map[string]func(*testing.T) storage.Storage{
 		// A carrier that never rests, small segments, logs of many files, and merges all the time: reads meet
 		// rounds and checkpoints, and pages, cursors and times meet the ends of files.

@@ -1,3 +1,5 @@
+//go:build soak
+
 package storagetsv
 
 import (
@@ -276,7 +278,6 @@ func crashes(name string, n int, draw func(i int) (seed uint64, f fate, at int),
 // cuts the power must fail. What no test misses is no promise, and costs time.
 func TestEverySyncCounts(t *testing.T) {
 	testenv.SkipIfRace(t)
-	testenv.Long(t)
 	began := time.Now()
 	sites := syncSites(t)
 	index := indexSites(t, sites)

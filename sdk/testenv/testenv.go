@@ -48,6 +48,23 @@ func Seed(t testing.TB) uint64 {
 	return seed
 }
 
+// Rand returns a random number generator seeded by Seed. It is safe for concurrent use.
+func Rand(t testing.TB) *rand.Rand {
+	t.Helper()
+	return rand.New(&lockedSource{source: rand.NewPCG(Seed(t), 0)})
+}
+
+type lockedSource struct {
+	mu     sync.Mutex
+	source rand.Source
+}
+
+func (s *lockedSource) Uint64() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.source.Uint64()
+}
+
 // Rapid sets how often rapid checks each property: small times with a fixed seed, or large times with a fresh seed under the soak tag.
 // Call it from an init function, so that -rapid.checks and -rapid.seed can override it.
 func Rapid(small, large int) {

@@ -1,20 +1,14 @@
 package console
 
 import (
-	"bytes"
 	"encoding/json"
-	"errors"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // files gives all that the console serves, by their names.
@@ -102,44 +96,6 @@ func TestLicences(t *testing.T) {
 	for name, version := range asked.Dependencies {
 		if !strings.Contains("\n"+texts, "\n"+name+" "+version+"\n") {
 			t.Errorf("LICENSES.txt lacks %s %s: see DESIGN.md, \"Renew the libraries\"", name, version)
-		}
-	}
-}
-
-// TestBuild makes lib/ anew, with the commands that DESIGN.md names: it is what the exact versions give. Our own files are formatted.
-func TestBuild(t *testing.T) {
-	testenv.Long(t)
-	if _, err := exec.LookPath("npm"); err != nil {
-		t.Skip("npm is not installed")
-	}
-	folder := t.TempDir()
-	for _, pattern := range []string{"console/app/*", "console/css/*", "console/bundle/*.*"} {
-		names, err := filepath.Glob("../" + pattern)
-		if err != nil || len(names) == 0 {
-			t.Fatalf("%s: no files, %v", pattern, err)
-		}
-		for _, name := range names {
-			text, err := os.ReadFile(name)
-			copied := filepath.Join(folder, strings.TrimPrefix(name, ".."))
-			if err := errors.Join(err, os.MkdirAll(filepath.Dir(copied), 0o700), os.WriteFile(copied, text, 0o600)); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	for _, command := range []string{"npm ci --ignore-scripts --prefer-offline --no-audit --no-fund", "npm run check", "npm run build"} {
-		words := strings.Fields(command)
-		cmd := exec.CommandContext(t.Context(), words[0], words[1:]...)
-		cmd.Dir = filepath.Join(folder, "console/bundle")
-		if out, err := cmd.CombinedOutput(); err != nil {
-			t.Fatalf("%s: %v\n%s", command, err, out)
-		}
-	}
-	for name, f := range files(t) {
-		if !strings.HasPrefix(name, "lib/") {
-			continue
-		}
-		if made, err := os.ReadFile(filepath.Join(folder, "console", name)); err != nil || !bytes.Equal(made, f.Text) {
-			t.Errorf("%s is not what \"npm run build\" makes: %v", name, err)
 		}
 	}
 }

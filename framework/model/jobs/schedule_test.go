@@ -92,7 +92,7 @@ var expressions = []struct {
 }
 
 // TestClockChanges compares the times of schedules with those that a person finds who has a calendar with all minutes and
-// a clock on the wall. It does so around each clock change of ten years, and with STATION_TESTS=all for all of the time.
+// a clock on the wall. It does so around each clock change of ten years, and with the soak tag for all ten years.
 func TestClockChanges(t *testing.T) {
 	first := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 	last := first.AddDate(10, 0, 0)
@@ -101,7 +101,7 @@ func TestClockChanges(t *testing.T) {
 		"America/Havana", "America/Nuuk", "Africa/Casablanca", "Antarctica/Troll", "Asia/Kathmandu",
 	} {
 		zone := zoneOf(t, name)
-		if testenv.All() {
+		if testenv.Soak {
 			compare(t, zone, first, last)
 			continue
 		}

@@ -6,15 +6,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// usual is how many histories are run with STATION_TESTS=all.
-const usual = 200
-
-// A seed replays exactly.
+// A seed replays exactly, except under the race detector, which randomizes the order of goroutines.
 func TestReplay(t *testing.T) {
 	one(t)
-	for seed := range int64(histories()) / 10 {
+	for seed := range testenv.Size[int64](1, 2000) {
 		if a, b := simulate(t, seed, ""), simulate(t, seed, ""); a.failure != b.failure || sorted(a.story) != sorted(b.story) {
 			t.Errorf("seed %d has two stories:\n%s%s\n%s%s", seed, a.failure, a.story, b.failure, b.story)
 		}

@@ -4,17 +4,11 @@ package simtest_test
 
 import (
 	"flag"
-	"fmt"
 	"runtime"
 	"testing"
-
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var (
-	histories = testenv.Count("histories", int(kinds), usual, "how many histories the simulation runs")
-	first     = flag.Int64("first-history", 0, "the seed of the first history; with -histories 1 its story is told")
-)
+var onlyHistory = flag.Int64("history", -1, "make TestHistories run only the history with this seed and print its story")
 
 // one processor makes a history replay exactly: goroutines run in the same order then.
 func one(t *testing.T) {
@@ -25,38 +19,21 @@ func one(t *testing.T) {
 // No commit is torn, nothing that was answered is missing, and all copies become equal.
 func TestHistories(t *testing.T) {
 	one(t)
-	for seed := *first; seed < *first+int64(histories()); seed++ {
-		o := simulate(t, seed, "")
-		if o.failure != "" {
-			t.Errorf("seed %d: %s", seed, o.failure)
-		}
-		if histories() == 1 {
-			t.Log(o.story)
-		}
+	if *onlyHistory >= 0 {
+		t.Log(checkHistory(t, *onlyHistory))
+		return
+	}
+	for seed := range int64(kinds) { // one history of each kind; TestMoreHistories continues from there
+		checkHistory(t, seed)
 	}
 }
 
-// The judge finds faults that are planted.
-func TestPlantedFaults(t *testing.T) {
-	testenv.SkipIfRace(t)
-	testenv.Long(t)
-	one(t)
-	for _, fault := range []string{plantGap, plantAsk, plantShort, plantDrop} {
-		t.Run(fault, func(t *testing.T) { noticed(t, fault, 0, 1) })
+// checkHistory runs a history, fails the test if the judge objects, and returns the history's story.
+func checkHistory(t *testing.T, seed int64) string {
+	t.Helper()
+	o := simulate(t, seed, "")
+	if o.failure != "" {
+		t.Errorf("%s (rerun with -run TestHistories -history %d)", o.failure, seed)
 	}
-	t.Run(plantAlone, func(t *testing.T) { noticed(t, plantAlone, int64(conflicts), int64(kinds)) })
-	for _, k := range []kind{forgetful, restored, powerless, cloned} {
-		t.Run(fmt.Sprint(plantRuns, ", ", k), func(t *testing.T) { noticed(t, plantRuns, int64(k), int64(kinds)) })
-	}
-}
-
-// noticed runs histories with a planted fault until one of them fails.
-func noticed(t *testing.T, fault string, first, every int64) {
-	for n := range int64(200) {
-		if o := simulate(t, first+n*every, fault); o.failure != "" {
-			t.Logf("seed %d: %s", first+n*every, o.failure)
-			return
-		}
-	}
-	t.Error("nobody noticed")
+	return o.story
 }

@@ -124,10 +124,7 @@ func TestReplaceRacingASave(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	replaced, rounds := 0, 400
-	if testenv.All() {
-		rounds = 2000
-	}
+	replaced, rounds := 0, testenv.Size(400, 2000)
 	for i := range rounds {
 		old := []byte("old")
 		if write(path, "old"); i%4 == 0 {

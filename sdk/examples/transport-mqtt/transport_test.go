@@ -1,3 +1,5 @@
+//go:build external
+
 package main
 
 import (
@@ -41,7 +43,7 @@ func broker(t *testing.T) string {
 		program = "/usr/sbin/mosquitto" // where Debian has it, which is not on everybody's path
 	}
 	if _, err := os.Stat(program); err != nil {
-		t.Skip("the broker Mosquitto is not installed")
+		t.Fatalf("this test needs the Mosquitto broker; install it: %v", err)
 	}
 	for range 10 { // another program may take the port meanwhile
 		address := freeAddress(t)

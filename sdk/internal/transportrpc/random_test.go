@@ -17,8 +17,6 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var randomTime = testenv.Count("random-time", 200*time.Millisecond, 2*time.Second, "how long TestRandomRequests goes on")
-
 // plan is what one random request and its handler do. The client sends it as a header.
 type plan struct {
 	number           int
@@ -30,18 +28,18 @@ type plan struct {
 	leaves           int  // bytes of the answer after which the client leaves; -1 for a client that stays
 }
 
-func randomPlan(number int) plan {
-	size := func() int { return max(0, sizes[rand.IntN(len(sizes)-1)]-rand.IntN(3)*rand.IntN(40_000)) }
+func randomPlan(random *rand.Rand, number int) plan {
+	size := func() int { return max(0, sizes[random.IntN(len(sizes)-1)]-random.IntN(3)*random.IntN(40_000)) }
 	p := plan{
 		number: number, body: size(), answer: size(), leaves: -1,
-		length: rand.IntN(2) == 0, flushes: rand.IntN(8) == 0, chunked: rand.IntN(3) == 0, expects: rand.IntN(8) == 0, breaks: rand.IntN(16) == 0,
+		length: random.IntN(2) == 0, flushes: random.IntN(8) == 0, chunked: random.IntN(3) == 0, expects: random.IntN(8) == 0, breaks: random.IntN(16) == 0,
 	}
-	if p.read = p.body + 1; rand.IntN(3) == 0 {
-		p.read = rand.IntN(2) * rand.IntN(p.body+1)
+	if p.read = p.body + 1; random.IntN(3) == 0 {
+		p.read = random.IntN(2) * random.IntN(p.body+1)
 	}
 	p.breaks = p.breaks && p.answer > 0
-	if rand.IntN(16) == 0 {
-		p.leaves = rand.IntN(p.answer + 1)
+	if random.IntN(16) == 0 {
+		p.leaves = random.IntN(p.answer + 1)
 	}
 	return p
 }
@@ -151,13 +149,15 @@ func TestRandomRequests(t *testing.T) {
 		}
 	})
 	srv.Client().Transport.(*http.Transport).ExpectContinueTimeout = time.Minute
-	ctx, cancel := context.WithTimeout(t.Context(), randomTime()+time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testenv.Size(testenv.Patience, time.Hour))
 	defer cancel()
 	var all sync.WaitGroup
+	seed, requests := testenv.Seed(t), testenv.Size(30, 10_000) // for each client
 	for client := range 16 {
+		random := rand.New(rand.NewPCG(seed, uint64(client)))
 		all.Go(func() {
-			for i, began := 1, time.Now(); time.Since(began) < randomTime(); i++ {
-				if err := randomPlan(client*1_000_000+i).ask(ctx, srv.Client(), srv.URL); err != nil {
+			for i := 1; i <= requests; i++ {
+				if err := randomPlan(random, client*1_000_000+i).ask(ctx, srv.Client(), srv.URL); err != nil {
 					t.Error(err)
 					return
 				}

@@ -23,6 +23,5 @@ func options(t testing.TB, m *memdb.Disk) kv.Options {
 
 func TestConformance(t *testing.T) {
 	testenv.SkipIfRace(t)
-	testenv.Checks(t, 3, 15)
 	kvtest.Run(t, options(t, memdb.New()))
 }

@@ -23,7 +23,6 @@ import (
 
 func TestMemory(t *testing.T) {
 	testenv.SkipIfRace(t)
-	testenv.Long(t) // TestMemoryThroughGRPC does the same
 	Run(t, maker(NewMemory()))
 }
 
@@ -110,7 +109,7 @@ var badVerb = regexp.MustCompile(`%!.?\(`)
 // that is named must see it.
 func TestPlantedFaults(t *testing.T) {
 	testenv.SkipIfRace(t)
-	for _, f := range testenv.Some(append(slices.Concat(fileFaults, workingFaults, dueFaults, forgetFaults, placeFaults), []fault{
+	for _, f := range append(slices.Concat(fileFaults, workingFaults, dueFaults, forgetFaults, placeFaults), []fault{
 		{"a declaration that is not sound", "Plugin", func(s storage.Storage) storage.Storage {
 			return optioned{Storage: s, option: plugin.Option{Name: "Colour"}}
 		}},
@@ -161,7 +160,7 @@ func TestPlantedFaults(t *testing.T) {
 		{"times on the first page alone", "LogWhileAppending", func(s storage.Storage) storage.Storage { return firstPageTimes{s} }},
 		{"sizes in the order of the ids", "Sizes", func(s storage.Storage) storage.Storage { return sortedSizes{s} }},
 		{"answers when closed", "Closed", func(s storage.Storage) storage.Storage { return neverClosed{s} }},
-	}...), 5) {
+	}...) {
 		t.Run(f.fault, func(t *testing.T) {
 			for _, c := range checks {
 				if c.name != f.caughtBy {

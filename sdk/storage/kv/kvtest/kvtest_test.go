@@ -54,7 +54,7 @@ func TestPlantedFaults(t *testing.T) {
 		name, check string
 		fault       fault
 	}
-	for _, f := range testenv.Some([]planted{
+	for _, f := range []planted{
 		{"a Put is lost", "Content", fault{put: func(w kv.Writer, k, v []byte) error { return nil }}},
 		{"a Delete is lost", "Content", fault{del: func(w kv.Writer, k []byte) error { return nil }}},
 		{"an empty value for no key", "Content", fault{get: func(r kv.Reader, k []byte) ([]byte, error) {
@@ -89,7 +89,7 @@ func TestPlantedFaults(t *testing.T) {
 			return w.Delete(k)
 		}}},
 		{"nothing is durable", "Content", fault{forget: true}},
-	}, 5) {
+	} {
 		t.Run(f.name, func(t *testing.T) {
 			i := slices.IndexFunc(checks, func(c check) bool { return c.name == f.check })
 			if text := verdict(t, checks[i], broken(f.fault)); len(text) == 0 || strings.Contains(strings.Join(text, ""), "%!") {

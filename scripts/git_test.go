@@ -1,3 +1,5 @@
+//go:build external
+
 package scripts_test
 
 import (
@@ -15,7 +17,7 @@ import (
 func TestAllAreInside(t *testing.T) {
 	out, err := exec.Command("git", "ls-files", "--", ":!*.go", ":!*.md").Output()
 	if err != nil {
-		t.Skipf("not a git checkout: %v", err)
+		t.Fatalf("this test needs git and a git checkout: %v", err)
 	}
 	ours := strings.Fields(string(out))
 	slices.Sort(ours)

@@ -1,0 +1,7 @@
+package kernel
+
+import (
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func init() { testenv.Rapid(20, 1000) }

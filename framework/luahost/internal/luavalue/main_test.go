@@ -1,0 +1,7 @@
+package luavalue
+
+import (
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func init() { testenv.Rapid(100, 10000) }

@@ -1,0 +1,7 @@
+package stationlib
+
+import (
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func init() { testenv.Rapid(100, 10000) }

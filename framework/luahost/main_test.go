@@ -1,0 +1,7 @@
+package luahost
+
+import (
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func init() { testenv.Rapid(100, 2000) }

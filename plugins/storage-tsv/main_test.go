@@ -1,0 +1,7 @@
+package storagetsv
+
+import (
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func init() { testenv.Rapid(3, 100) }

@@ -1,6 +1,0 @@
-//go:build race
-
-package storagetsv
-
-// checks of each property.
-const checks = 3

@@ -1,0 +1,7 @@
+package main
+
+import (
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func init() { testenv.Rapid(5, 200) }

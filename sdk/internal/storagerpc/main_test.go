@@ -1,0 +1,7 @@
+package storagerpc
+
+import (
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func init() { testenv.Rapid(100, 10000) }

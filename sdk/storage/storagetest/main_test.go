@@ -1,0 +1,7 @@
+package storagetest
+
+import (
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+func init() { testenv.Rapid(5, 100) }
