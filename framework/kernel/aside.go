@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
@@ -32,7 +31,7 @@ type aside struct {
 const (
 	maxWaiting = 256                   // calls of one object that wait aside, or run on: each has a VM of about 60 KB
 	maxSpares  = 4                     // VMs that an object keeps beside its own
-	slice      = 10 * time.Millisecond // after which a script yields, see luahost.Request
+	slice      = 10 * time.Millisecond // after which a script yields, see model.Request
 )
 
 // yield is called by the script of a call that runs for long, again and again. It steps aside once it has run for longer
@@ -128,7 +127,7 @@ func (o *object) letGo(how detachment) (*aside, error) {
 	next := o.firstRunnable()
 	alone := next < 0
 	locks := how.locks && o.lock == nil
-	light := how.waits && o.vm.Size() <= luahost.Uncounted
+	light := how.waits && o.vm.Size() <= model.SmallVM
 	switch {
 	case locks && how.waits:
 	case light && o.waiting >= maxWaiting, !light && how.must && o.running >= maxWaiting:
@@ -160,7 +159,7 @@ func (tx *transaction) turn(writes bool) (err error) {
 	tx.o.d.aside(func() { err = tx.takeTurn(tx.task.due, writes) })
 	if err == nil && tx.stale {
 		tx.discardSnapshot()
-		tx.again, err = true, luahost.ErrAgain
+		tx.again, err = true, model.ErrRetry
 	}
 	return err
 }
@@ -269,7 +268,7 @@ func (tx *transaction) changes() bool {
 
 // repeat runs a call again, which has its turn. It has the time of a call again, unless its caller has set a deadline.
 func (o *object) repeat(t *task) {
-	t.answers.Again()
+	t.answers.Rewind()
 	t.result, t.err = model.Result{}, nil
 	if t.runs++; t.runs == 1 {
 		o.repeated.Add(1)

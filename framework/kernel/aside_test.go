@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
@@ -42,7 +41,7 @@ type waiting struct {
 	kernel.Program
 	before func()
 	loads  atomic.Int64
-	calls  chan luahost.Request // nil for none
+	calls  chan model.Request // nil for none
 }
 
 type waitingVM struct {
@@ -56,12 +55,12 @@ func (w *waiting) NewVM(pass func()) (kernel.VM, error) {
 	return waitingVM{vm, w}, err
 }
 
-func (v waitingVM) Call(ctx context.Context, o luahost.Object, r luahost.Request) (model.Result, error) {
+func (v waitingVM) Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error) {
 	if v.calls != nil {
 		v.calls <- r
 	}
-	aside := r.Aside
-	r.Aside = func(work func()) error {
+	aside := r.Wait
+	r.Wait = func(work func()) error {
 		return aside(func() {
 			v.before()
 			work()
@@ -80,7 +79,7 @@ type paused struct {
 func (s *station) pause(t *testing.T, name id.Object, source string) *paused {
 	t.Helper()
 	p := &paused{began: make(chan struct{}, 1000), end: make(chan struct{})}
-	p.Program, p.calls = compile(t, source), make(chan luahost.Request, 1000)
+	p.Program, p.calls = compile(t, source), make(chan model.Request, 1000)
 	p.before = func() {
 		p.began <- struct{}{}
 		<-p.end
@@ -102,7 +101,7 @@ func (s *station) must(t *testing.T, name id.Object, method string, query ...mod
 func TestOthersDoNotWaitForASlowCall(t *testing.T) {
 	s := newStation(t, patient(), nil)
 	computed := make(chan struct{})
-	s.native("c", func(_ luahost.Object, r luahost.Request) error {
+	s.native("c", func(_ model.Object, r model.Request) error {
 		for r.Call.Method == "POST" {
 			select {
 			case <-computed:

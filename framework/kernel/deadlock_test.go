@@ -12,7 +12,6 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -71,7 +70,7 @@ func TestObjectsThatWaitForEachOther(t *testing.T) {
 			results := make(chan error, n)
 			name := func(i int) id.Object { return id.Object(fmt.Sprintf("o%d", i%n)) }
 			for i := range n {
-				s.native(name(i), func(o luahost.Object, r luahost.Request) error {
+				s.native(name(i), func(o model.Object, r model.Request) error {
 					if r.Call.Method == "PUT" {
 						return nil
 					}
@@ -109,7 +108,7 @@ func TestObjectsThatWaitForEachOther(t *testing.T) {
 func TestWaitingBehindACallThatWaitsForOneself(t *testing.T) {
 	s := newStation(t, patient(), nil)
 	hold, running := make(chan struct{}), make(chan struct{})
-	s.native("b", func(o luahost.Object, r luahost.Request) error {
+	s.native("b", func(o model.Object, r model.Request) error {
 		switch r.Call.Method {
 		case "GET":
 			close(running)
@@ -120,7 +119,7 @@ func TestWaitingBehindACallThatWaitsForOneself(t *testing.T) {
 		}
 		return nil
 	})
-	s.native("a", func(o luahost.Object, r luahost.Request) error { return nest(o, r, "b", "PUT") })
+	s.native("a", func(o model.Object, r model.Request) error { return nest(o, r, "b", "PUT") })
 	first := s.start("b", "GET")
 	<-running
 	between := s.start("b", "PATCH")
@@ -141,13 +140,13 @@ func TestWaitingBehindACallThatWaitsForOneself(t *testing.T) {
 func TestWaitingForStorageIsNoDeadlock(t *testing.T) {
 	g := newGate()
 	s := newStation(t, patient(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
-	s.native("b", func(o luahost.Object, r luahost.Request) error {
+	s.native("b", func(o model.Object, r model.Request) error {
 		if r.Call.Method == "PUT" {
 			return o.Set("x", []byte("1"))
 		}
 		return nest(o, r, "a", "PUT")
 	})
-	s.native("a", func(o luahost.Object, r luahost.Request) error {
+	s.native("a", func(o model.Object, r model.Request) error {
 		if r.Call.Method == "PUT" {
 			return nil
 		}
@@ -318,8 +317,8 @@ func TestNestedCallToAFullMailbox(t *testing.T) {
 	limits.Waiting = 1
 	s := newStation(t, limits, nil)
 	hold, running := make(chan struct{}), make(chan struct{}, 1)
-	s.native("b", func(luahost.Object, luahost.Request) error { running <- struct{}{}; <-hold; return nil })
-	s.native("a", func(o luahost.Object, r luahost.Request) error { return nest(o, r, "b", "GET") })
+	s.native("b", func(model.Object, model.Request) error { running <- struct{}{}; <-hold; return nil })
+	s.native("a", func(o model.Object, r model.Request) error { return nest(o, r, "b", "GET") })
 	first := s.start("b", "GET")
 	await(t, running)
 	second := s.start("b", "GET")

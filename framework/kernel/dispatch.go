@@ -19,7 +19,6 @@ import (
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
 
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/observe/changefeed"
@@ -64,7 +63,7 @@ type Program interface {
 
 // VM is a warm script, used by one goroutine at a time.
 type VM interface {
-	Call(ctx context.Context, o luahost.Object, r luahost.Request) (model.Result, error)
+	Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error)
 	Schedules() ([]jobs.Schedule, error)
 	Size() int   // bytes of memory, about
 	Spent() bool // whether a failure made it unfit for another call

@@ -12,7 +12,7 @@ import (
 // maxFetches limits the concurrent requests of one object, so that one slow server cannot use up all connections.
 const maxFetches = 64
 
-// Fetch implements luahost.Object.
+// Fetch implements model.Object.
 func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response outgoing.Response, err error) {
 	began, sent := time.Now(), false
 	var seen *pending

@@ -13,7 +13,7 @@ import (
 // excludes all others and needs no lock. A detached call that holds the lock (object.lock) excludes only writers: the
 // mailbox leaves them in its queue, in order of arrival, and runs the other tasks.
 
-// LockForWrite implements luahost.Object.
+// LockForWrite implements model.Object.
 func (tx *transaction) LockForWrite() error {
 	began := time.Now()
 	if err := tx.beginWrite(); err != nil {
@@ -28,7 +28,7 @@ func (tx *transaction) LockForWrite() error {
 }
 
 // beginWrite waits until the call runs in the mailbox and no other call holds the write lock. It returns
-// luahost.ErrAgain if the object has changed since the call began. Any error ends the call.
+// model.ErrRetry if the object has changed since the call began. Any error ends the call.
 func (tx *transaction) beginWrite() error {
 	if err := tx.detachIfLocked(); err != nil {
 		return err

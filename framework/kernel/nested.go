@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Invoke implements luahost.Object. While it waits the caller has no slot.
+// Invoke implements model.Object. While it waits the caller has no slot.
 func (tx *transaction) Invoke(c model.Call) (model.Result, error) {
 	d := tx.o.d
 	if err := tx.beginWrite(); err != nil {
@@ -194,7 +194,7 @@ func (t *task) unlink() {
 	g.Unlock()
 }
 
-// InService implements luahost.Object.
+// InService implements model.Object.
 func (tx *transaction) InService(prefix string) []id.Object {
 	d := tx.o.d
 	d.mu.RLock()
@@ -210,7 +210,7 @@ func (tx *transaction) InService(prefix string) []id.Object {
 	return list
 }
 
-// Exists implements luahost.Object.
+// Exists implements model.Object.
 func (tx *transaction) Exists(name id.Object) bool {
 	_, err := tx.o.d.find(name)
 	return err == nil

@@ -14,7 +14,6 @@ import (
 	"github.com/google/go-cmp/cmp/cmpopts"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
@@ -25,13 +24,13 @@ import (
 )
 
 // native is a program in Go, by which a test decides when a call goes on.
-type native func(o luahost.Object, r luahost.Request) error
+type native func(o model.Object, r model.Request) error
 
 type nativeVM struct{ run native }
 
 func (n native) NewVM(func()) (kernel.VM, error) { return nativeVM{n}, nil }
 
-func (v nativeVM) Call(ctx context.Context, o luahost.Object, r luahost.Request) (model.Result, error) {
+func (v nativeVM) Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error) {
 	err := v.run(o, r)
 	if ctx.Err() != nil {
 		err = context.Cause(ctx)
@@ -48,7 +47,7 @@ func (s *station) native(name id.Object, n native) {
 }
 
 // nest makes a nested call as the VM does.
-func nest(o luahost.Object, r luahost.Request, name id.Object, method string) error {
+func nest(o model.Object, r model.Request, name id.Object, method string) error {
 	_, err := o.Invoke(model.Call{Object: name, Method: method, Path: "/objects/" + string(name), Deadline: r.Deadline})
 	return err
 }
@@ -94,9 +93,9 @@ func TestNestedCallKeepsItsEffectWhereItsCallerFails(t *testing.T) {
 func TestNestedCallCarriesItsOrigin(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	seen := make(chan model.Call, 2)
-	s.native("c", func(_ luahost.Object, r luahost.Request) error { seen <- r.Call; return nil })
-	s.native("b", func(o luahost.Object, r luahost.Request) error { seen <- r.Call; return nest(o, r, "c", "PUT") })
-	s.native("a", func(o luahost.Object, r luahost.Request) error { return nest(o, r, "b", "GET") })
+	s.native("c", func(_ model.Object, r model.Request) error { seen <- r.Call; return nil })
+	s.native("b", func(o model.Object, r model.Request) error { seen <- r.Call; return nest(o, r, "c", "PUT") })
+	s.native("a", func(o model.Object, r model.Request) error { return nest(o, r, "b", "GET") })
 	origin := model.Call{
 		Object: "a", Method: "POST", RequestID: "r7", Caller: id.Caller{User: "ada", Roles: []string{"x"}},
 		Header: []model.Field{{Name: "X", Value: "y"}}, Deadline: time.Now().Add(20 * time.Second),
@@ -122,7 +121,7 @@ func TestNestedAnswerWaitsForItsCommit(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	resumed := make(chan error, 1)
 	s.put(t, "b", counter)
-	s.native("a", func(o luahost.Object, r luahost.Request) error {
+	s.native("a", func(o model.Object, r model.Request) error {
 		resumed <- nest(o, r, "b", r.Call.Method)
 		return nil
 	})
@@ -135,7 +134,7 @@ func TestNestedAnswerWaitsForItsCommit(t *testing.T) {
 		t.Fatalf("the caller went on (%v) before the nested call was durable", err)
 	case <-time.After(50 * time.Millisecond):
 	}
-	s.native("c", func(o luahost.Object, r luahost.Request) error { return nest(o, r, "b", "PUT") })
+	s.native("c", func(o model.Object, r model.Request) error { return nest(o, r, "b", "PUT") })
 	read := s.start("c", "GET") // its nested call only reads what is not durable yet
 	select {
 	case <-read:
@@ -163,7 +162,7 @@ func TestNestedCallLeavesThroughTheGate(t *testing.T) {
 			s.put(t, "a", counter+`
 function PATCH() pcall(objects.call, "b", "GET") log.info("after") end`)
 			ran := make(chan struct{}, 1)
-			s.native("b", func(luahost.Object, luahost.Request) error { ran <- struct{}{}; return nil })
+			s.native("b", func(model.Object, model.Request) error { ran <- struct{}{}; return nil })
 			write := s.start("a", "GET")
 			await(t, g.entered)
 			nested := s.start("a", "PATCH")
@@ -247,7 +246,7 @@ func TestFailureAfterANestedCallLeavesTheOutcomeOpen(t *testing.T) {
 				})
 				s.put(t, "b", counter)
 				s.mustCount(t, "b", "PUT") // warm
-				s.native("a", func(o luahost.Object, r luahost.Request) error {
+				s.native("a", func(o model.Object, r model.Request) error {
 					if err := nest(o, r, "b", nested); err != nil {
 						return err
 					}
@@ -280,7 +279,7 @@ func TestFailureAfterANestedCallLeavesTheOutcomeOpen(t *testing.T) {
 func TestBusyAfterANestedCall(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "b", counter)
-	s.native("a", func(o luahost.Object, r luahost.Request) error {
+	s.native("a", func(o model.Object, r model.Request) error {
 		if err := nest(o, r, "b", r.Call.Method); err != nil {
 			return err
 		}
@@ -343,12 +342,12 @@ func TestNestedDeadline(t *testing.T) {
 func TestNestedCallIsWithdrawn(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	hold, ran := make(chan struct{}), make(chan string, 3)
-	s.native("b", func(_ luahost.Object, r luahost.Request) error {
+	s.native("b", func(_ model.Object, r model.Request) error {
 		ran <- r.Call.Method
 		<-hold
 		return nil
 	})
-	s.native("a", func(o luahost.Object, r luahost.Request) error { return nest(o, r, "b", "PUT") })
+	s.native("a", func(o model.Object, r model.Request) error { return nest(o, r, "b", "PUT") })
 	first := s.start("b", "GET")
 	await(t, ran)
 	_, err := s.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Deadline: time.Now().Add(30 * time.Millisecond)})
@@ -444,7 +443,7 @@ func TestCloseDrainsNestedCalls(t *testing.T) {
 	s.put(t, "a", counter) // looked at first or last, in either order
 	s.put(t, "z", counter)
 	hold, began := make(chan struct{}), make(chan struct{})
-	s.native("m", func(o luahost.Object, r luahost.Request) error {
+	s.native("m", func(o model.Object, r model.Request) error {
 		close(began)
 		<-hold
 		if err := nest(o, r, "a", "GET"); err != nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/recorder"
 	"github.com/dbbasic/station/sdk/id"
@@ -46,10 +45,10 @@ func (d *Dispatcher) RecentCalls(name id.Object, requestID string) ([]model.Ende
 }
 
 // RecordedCall gives one of the last calls of an object to be tried again, see recent.Calls. Errors: errs.NotFound; errs.Conflict.
-func (d *Dispatcher) RecordedCall(name id.Object, requestID string) (model.Call, luahost.Answers, error) {
+func (d *Dispatcher) RecordedCall(name id.Object, requestID string) (model.Call, model.Memo, error) {
 	o, err := d.find(name)
 	if err != nil {
-		return model.Call{}, luahost.Answers{}, err
+		return model.Call{}, model.Memo{}, err
 	}
 	return d.recent.Repeat(&o.recent, requestID)
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
@@ -179,9 +178,9 @@ func (o *object) callScript(t *task, source Source, tx *transaction) (model.Resu
 	if o.d.trial != nil {
 		ctx = o.d.trial.ctx
 	}
-	return o.vm.Call(ctx, tx, luahost.Request{
+	return o.vm.Call(ctx, tx, model.Request{
 		Call: *t.call, Station: o.d.Station, Version: source.Version, Deadline: t.due,
-		Yield: tx.yield, Aside: tx.wait, Answers: &t.answers, Redact: &t.call.Redact,
+		Yield: tx.yield, Wait: tx.wait, Memo: &t.answers, Redact: &t.call.Redact,
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
@@ -20,7 +19,7 @@ type Scratch struct {
 	data map[string]string // the bytes of its files, by the hash
 }
 
-var _ luahost.Object = (*Scratch)(nil)
+var _ model.Object = (*Scratch)(nil)
 
 // maxScratchFiles is the most bytes that one writes of files, which are in memory.
 const maxScratchFiles = 32 << 20
@@ -38,17 +37,17 @@ func NewScratch(l Limits) *Scratch {
 // Entries gives what was logged, oldest first. The entries have no ids.
 func (s *Scratch) Entries() []storage.Entry { return s.entries }
 
-// Logs implements luahost.Object. No call was made before.
+// Logs implements model.Object. No call was made before.
 func (s *Scratch) Logs(context.Context, storage.LogsQuery) (storage.LogsPage, error) {
 	return storage.LogsPage{}, nil
 }
 
-// Invoke implements luahost.Object. There are no other objects.
+// Invoke implements model.Object. There are no other objects.
 func (s *Scratch) Invoke(c model.Call) (model.Result, error) {
 	return model.Result{}, errs.New(errs.NotFound, "", "A test has no other objects: %q cannot be called.", c.Object)
 }
 
-// ReadFile implements luahost.Object.
+// ReadFile implements model.Object.
 func (s *Scratch) ReadFile(ctx context.Context, name string) ([]byte, error) {
 	f, ok, err := s.File(ctx, name)
 	if err != nil {
@@ -60,7 +59,7 @@ func (s *Scratch) ReadFile(ctx context.Context, name string) ([]byte, error) {
 	return []byte(s.data[f.Hash]), nil
 }
 
-// PutFile implements luahost.Object.
+// PutFile implements model.Object.
 func (s *Scratch) PutFile(_ context.Context, name, media, data string) (storage.File, error) {
 	t := s.o.live.files
 	if err := s.roomFor(t, name, media, int64(len(data))); err != nil {
@@ -71,7 +70,7 @@ func (s *Scratch) PutFile(_ context.Context, name, media, data string) (storage.
 	return s.stage(t, name, media, u), nil
 }
 
-// PutUpload implements luahost.Object. The call of a test has no uploads.
+// PutUpload implements model.Object. The call of a test has no uploads.
 func (s *Scratch) PutUpload(context.Context, string, string, model.Uploaded) (storage.File, error) {
 	return storage.File{}, uploadGone(errs.New(errs.NotFound, "", "A test has no uploads."))
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 )
@@ -43,7 +42,7 @@ type task struct {
 	writer   bool     // it has returned to the mailbox in order to write
 	runs     int      // how often it had to run again
 
-	answers luahost.Answers
+	answers model.Memo
 	leaves  func() // gives back the room of its answer, see Dispatcher.leave; nil for none
 }
 

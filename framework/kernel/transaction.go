@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -49,7 +49,7 @@ type transaction struct {
 	named    map[string][]string // keys of jobs by name, see keysOfJob
 }
 
-var _ luahost.Object = (*transaction)(nil)
+var _ model.Object = (*transaction)(nil)
 
 // changeOverhead is what a change of a key, a log entry or a change of a file counts
 // beside its own bytes of Limits.Staged, and of a commit: storage takes some
@@ -67,7 +67,7 @@ func (tx *transaction) empty() bool {
 	return len(tx.touched.list)+len(tx.entries)+len(tx.files.list) == 0 && tx.version == nil && tx.working == 0
 }
 
-// Get implements luahost.Object.
+// Get implements model.Object.
 func (tx *transaction) Get(key string) ([]byte, bool) { return tx.live().get(key) }
 
 // live is what the call reads and changes.
@@ -78,7 +78,7 @@ func (tx *transaction) live() *live {
 	return tx.o.live
 }
 
-// Set implements luahost.Object.
+// Set implements model.Object.
 func (tx *transaction) Set(key string, value []byte) error {
 	state := &tx.live().state
 	first := tx.touched.touch(state, key)
@@ -92,7 +92,7 @@ func (tx *transaction) Set(key string, value []byte) error {
 	return nil
 }
 
-// Delete implements luahost.Object.
+// Delete implements model.Object.
 func (tx *transaction) Delete(key string) error {
 	state := &tx.live().state
 	first := tx.touched.touch(state, key)
@@ -100,12 +100,12 @@ func (tx *transaction) Delete(key string) error {
 	return tx.chargeKey(key, nil, old.value, first)
 }
 
-// Range implements luahost.Object.
+// Range implements model.Object.
 func (tx *transaction) Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool) {
 	tx.live().scan(prefix, after, reverse, yield)
 }
 
-// Log implements luahost.Object.
+// Log implements model.Object.
 func (tx *transaction) Log(level storage.Level, message string, fields []byte) error {
 	if err := tx.charge(len(message) + len(fields) + changeOverhead); err != nil {
 		return err
@@ -113,10 +113,10 @@ func (tx *transaction) Log(level storage.Level, message string, fields []byte) e
 	return tx.append(level, message, fields)
 }
 
-// Unsent implements luahost.Object.
-func (tx *transaction) Unsent(why string) { tx.unsent = append(tx.unsent, why) }
+// Unsent implements model.Object.
+func (tx *transaction) EmailRefused(why string) { tx.unsent = append(tx.unsent, why) }
 
-// Logs implements luahost.Object. What the object's earlier calls logged may still be on its way: it is
+// Logs implements model.Object. What the object's earlier calls logged may still be on its way: it is
 // in the log once storage has acknowledged it.
 func (tx *transaction) Logs(ctx context.Context, q storage.LogsQuery) (page storage.LogsPage, err error) {
 	if err := tx.turn(false); err != nil {

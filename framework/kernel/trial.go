@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/outgoing"
@@ -28,7 +27,7 @@ type Trial struct {
 	Call    model.Call          // of a job the Object and the RequestID
 	Job     string              // the name of a job that runs as if it were due; empty for Call
 	Draft   Program             // runs in place of the object's; nil for that
-	Answers luahost.Answers     // that the call got when it was made for real; do not count if there are Replies
+	Answers model.Memo          // that the call got when it was made for real; do not count if there are Replies
 	Replies []outgoing.Response // that the script's requests get, in their order
 }
 
@@ -49,7 +48,7 @@ func (d *Dispatcher) try(ctx context.Context, t Trial, files bool) *model.Tried 
 	p.files = files
 	t.Answers = t.Answers.Clone()
 	if len(t.Replies) > 0 {
-		t.Answers = luahost.Answers{}
+		t.Answers = model.Memo{}
 	}
 	if t.Draft != nil {
 		p.runs.Serve(t.Call.Object, Source{Version: p.versionOf(t.Call.Object) + 1, Program: t.Draft})

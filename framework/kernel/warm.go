@@ -4,7 +4,7 @@ import (
 	"container/list"
 	"sync"
 
-	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
 )
 
 // What a warm object takes in memory beside what Limits.State counts; about as
@@ -59,7 +59,7 @@ func (w *warmth) rested(o *object) {
 func (w *warmth) count(o *object) {
 	n := o.weigh()
 	w.bytes += n - o.weight
-	o.weight, o.large = n, o.vm.VM != nil && o.vm.Size() > luahost.Uncounted
+	o.weight, o.large = n, o.vm.VM != nil && o.vm.Size() > model.SmallVM
 }
 
 // trim makes objects cold until the budget holds or none rests. The caller holds no lock.

@@ -24,7 +24,7 @@ func (s *still) Get(string) ([]byte, bool)                             { return 
 func (s *still) Set(_ string, v []byte) error                          { s.value = v; return nil }
 func (s *still) Delete(string) error                                   { s.value = nil; return nil }
 func (s *still) Range(string, string, bool, func(string, []byte) bool) {}
-func (s *still) Unsent(string)                                         {}
+func (s *still) EmailRefused(string)                                   {}
 func (s *still) Log(_ storage.Level, _ string, fields []byte) error {
 	s.fields[0], s.fields[1] = s.fields[1], fields
 	return nil

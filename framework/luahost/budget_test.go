@@ -131,7 +131,7 @@ func TestBudgetKnowsWhatWaits(t *testing.T) {
 		crypto.verify_password("p", "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA")
 		return #form end`, l)
 	r, used := request("GET"), int64(0)
-	r.Aside = func(work func()) error {
+	r.Wait = func(work func()) error {
 		used = b.Used()
 		work()
 		return nil

@@ -139,7 +139,7 @@ func TestClient(t *testing.T) {
 		`["192.0.2.1","","false"]`:                {Method: "GET", IP: netip.MustParseAddr("192.0.2.1")},
 		`["nil","nil","nil"]`:                     {Method: "GET"},
 	} {
-		if res, err := vm.Call(t.Context(), newFake(), Request{Call: c}); err != nil || string(res.Body) != want {
+		if res, err := vm.Call(t.Context(), newFake(), model.Request{Call: c}); err != nil || string(res.Body) != want {
 			t.Errorf("got %s, %v, want %s", res.Body, err, want)
 		}
 	}

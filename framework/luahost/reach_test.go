@@ -41,7 +41,7 @@ func TestPayloadMemory(t *testing.T) {
 	} {
 		c.call.Method = "POST"
 		vm := loadWith(t, "function POST(request, call) "+c.body+" end", spacious())
-		_, err := vm.Call(t.Context(), newFake(), Request{Call: c.call})
+		_, err := vm.Call(t.Context(), newFake(), model.Request{Call: c.call})
 		if e := errs.From(err); (e == nil) != (c.code == "") || e != nil && e.CodeOf() != c.code {
 			t.Errorf("%s: %v, want %q", name, err, c.code)
 		}

@@ -39,7 +39,7 @@ func TestRunJob(t *testing.T) {
 	vm := load(t, `
 		function f(request, call) state.set("got", { request.n, call.job.key, call.job.name, call.job.attempt, call.method, #call.roles }) end`)
 	o := newFake()
-	r := Request{Call: model.Call{Method: model.JobMethod, Body: []byte(`{"n":5}`), Job: &model.Job{ID: "id", Name: "name", Run: "f", Due: time.Now(), Attempt: 2}}}
+	r := model.Request{Call: model.Call{Method: model.JobMethod, Body: []byte(`{"n":5}`), Job: &model.Job{ID: "id", Name: "name", Run: "f", Due: time.Now(), Attempt: 2}}}
 	if _, err := vm.Call(t.Context(), o, r); err != nil || o.state["got"] != `[5,"id","name",2,"JOB",0]` {
 		t.Errorf("%s %v", o.state["got"], err)
 	}

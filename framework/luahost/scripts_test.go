@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-func answer(t *testing.T, vm *VM, o Object, r Request) string {
+func answer(t *testing.T, vm *VM, o model.Object, r model.Request) string {
 	t.Helper()
 	res, err := vm.Call(context.Background(), o, r)
 	if err != nil {

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/scheduler"
@@ -153,7 +152,7 @@ func (program) Size() int                           { return 1 }
 func (program) Spent() bool                         { return false }
 func (program) Close()                              {}
 
-func (p program) Call(_ context.Context, o luahost.Object, r luahost.Request) (model.Result, error) {
+func (p program) Call(_ context.Context, o model.Object, r model.Request) (model.Result, error) {
 	j := r.Call.Job
 	if j == nil {
 		var after time.Duration

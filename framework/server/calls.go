@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/framework/internal/redact"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -42,7 +41,7 @@ func (h *Host) ShowPath(ctx context.Context, object id.Object, method, path stri
 // RecordedCall gives one of the last calls of an object that runs here, to be made again, and the answers that its script got
 // from other servers. The call is the caller's to change. It has its old request id, and no deadline. Errors: errs.NotFound, also for
 // a call that is not there any more; errs.Conflict if what it needs was not kept. They say why.
-func (h *Host) RecordedCall(object id.Object, requestID string) (model.Call, luahost.Answers, error) {
+func (h *Host) RecordedCall(object id.Object, requestID string) (model.Call, model.Memo, error) {
 	return h.dispatch.RecordedCall(object, requestID)
 }
 

@@ -8,7 +8,6 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -24,7 +23,7 @@ func (b *bench) draft(object id.Object, text string, files map[string]string) st
 	vm, err := s.Script.Load(nil)
 	b.must(err)
 	defer vm.Close()
-	r, err := vm.Call(b.t.Context(), kernel.NewScratch(b.limits), luahost.Request{Call: model.Call{Object: object, Method: "GET"}})
+	r, err := vm.Call(b.t.Context(), kernel.NewScratch(b.limits), model.Request{Call: model.Call{Object: object, Method: "GET"}})
 	b.must(err)
 	return string(r.Body)
 }

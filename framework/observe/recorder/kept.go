@@ -8,7 +8,6 @@ import (
 	"unsafe"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -27,7 +26,7 @@ type kept struct {
 	id      string     // see host.EndedCall.CallID
 	warning string     // see host.Sent.Warning
 	call    model.Call // without a body that is too large
-	answers luahost.Answers
+	answers model.Memo
 	size    int // bytes of the body, or of the fields of a multipart form
 
 	repeated atomic.Pointer[repetition] // the last one for real; nil if there was none

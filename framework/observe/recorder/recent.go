@@ -10,7 +10,6 @@ import (
 	"unsafe"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -43,7 +42,7 @@ type List struct{ failed, others list }
 // Ended is a call that has ended.
 type Ended struct {
 	Call    *model.Call // is not kept, nor anything in it
-	Answers *luahost.Answers
+	Answers *model.Memo
 	Version uint64 // of the script that ran; 0 if none did
 	Status  int    // that the object answered; 0 after an error
 	Err     error
@@ -142,10 +141,10 @@ func (c *Calls) Of(l *List, requestID string) []model.EndedCall {
 // Repeat gives a call anew, with the answers that its script got, for whoever tries it. It has its old request id, and
 // no deadline. See find for the choice among calls with the same request id. Errors: errs.NotFound; errs.Conflict
 // if what it needs was not kept.
-func (c *Calls) Repeat(l *List, requestID string) (model.Call, luahost.Answers, error) {
+func (c *Calls) Repeat(l *List, requestID string) (model.Call, model.Memo, error) {
 	k, err := c.find(l, requestID)
 	if err != nil {
-		return model.Call{}, luahost.Answers{}, err
+		return model.Call{}, model.Memo{}, err
 	}
 	again, _ := clone(&k.call)
 	return again, k.answers.Clone(), nil

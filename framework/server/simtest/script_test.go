@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
-	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/storage"
@@ -29,7 +28,7 @@ func (program) Size() int                         { return 1 }
 func (program) Spent() bool                       { return false }
 func (program) Close()                            {}
 
-func (program) Call(ctx context.Context, o luahost.Object, r luahost.Request) (model.Result, error) {
+func (program) Call(ctx context.Context, o model.Object, r model.Request) (model.Result, error) {
 	if r.Call.Job != nil {
 		return model.Result{}, o.Log(storage.Info, "job of "+r.Call.Job.Name, nil)
 	}

@@ -89,7 +89,7 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	scratch := kernel.NewScratch(o.Limits)
 	deadline, _ := ctx.Deadline()
 	begun := time.Now()
-	skipped, reason, err := vm.Test(ctx, scratch, luahost.Request{
+	skipped, reason, err := vm.Test(ctx, scratch, model.Request{
 		Call: model.Call{
 			Object: o.Object, Method: "GET", Path: "/objects/" + string(o.Object),
 			RequestID: id.NewRequest(), Caller: id.Caller{Roles: []string{id.RoleOperator}},

@@ -32,11 +32,11 @@ func load(t *testing.T, source string) *luahost.VM {
 }
 
 // nobody is an Object that no script asks for anything.
-type nobody struct{ luahost.Object }
+type nobody struct{ model.Object }
 
 func call(t *testing.T, vm *luahost.VM) {
 	t.Helper()
-	if _, err := vm.Call(t.Context(), nobody{}, luahost.Request{Call: model.Call{Method: "GET"}}); err != nil {
+	if _, err := vm.Call(t.Context(), nobody{}, model.Request{Call: model.Call{Method: "GET"}}); err != nil {
 		t.Fatal(err)
 	}
 }

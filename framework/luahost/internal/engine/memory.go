@@ -8,6 +8,7 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/heap"
 )
@@ -146,10 +147,7 @@ func allocated() uint64 {
 	return sample[0].Value.Uint64()
 }
 
-// Uncounted is how many bytes of each VM a Budget does not count.
-const Uncounted = 1 << 20
-
-// Budget bounds the memory of all VMs of a station together: what each holds beyond Uncounted, as
+// Budget bounds the memory of all VMs of a station together: what each holds beyond model.SmallVM, as
 // last measured. A nil Budget bounds nothing.
 type Budget struct {
 	limit  int64
@@ -187,7 +185,7 @@ func (b *Budget) take(m *memory, already bool) error {
 	if b == nil {
 		return nil
 	}
-	more := max(0, m.live-Uncounted) - m.budgeted
+	more := max(0, m.live-model.SmallVM) - m.budgeted
 	for b.used.Add(more) > b.limit && more > 0 && !already {
 		b.used.Add(-more)
 		if b.onFull != nil && b.onFull() {

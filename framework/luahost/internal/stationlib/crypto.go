@@ -202,7 +202,7 @@ const argonSteps = 20
 // cryptoHashPassword is hash_password(password), as a PHC string. OWASP gives these parameters as the least.
 func cryptoHashPassword(L *lua.LState) int {
 	password := engine.String(L, 1)
-	a := once(L, question("hash_password", password), func() argon {
+	a := memoize(L, question("hash_password", password), func() argon {
 		a := argon{memory: 19 << 10, passes: 2, threads: 1, salt: make([]byte, 16), sum: make([]byte, 32)}
 		_, _ = rand.Read(a.salt) // never fails
 		a.sum = a.compute(L, password)
@@ -220,7 +220,7 @@ func cryptoVerifyPassword(L *lua.LState) int {
 	if why != "" {
 		return engine.Nothing(L, "crypto.verify_password", why)
 	}
-	sum := once(L, question(text, password), func() []byte { return a.compute(L, password) })
+	sum := memoize(L, question(text, password), func() []byte { return a.compute(L, password) })
 	return engine.Return(L, lua.LBool(subtle.ConstantTimeCompare(sum, a.sum) == 1))
 }
 

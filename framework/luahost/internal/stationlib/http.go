@@ -33,7 +33,7 @@ func httpFetch(L *lua.LState) int {
 	if err := json.NewEncoder(sum).Encode(r); err != nil {
 		L.RaiseError("http.fetch: %s", err)
 	}
-	answer := once(L, "http.fetch "+string(sum.Sum(nil)), func() outgoing.Response { return s.fetch(L, r) })
+	answer := memoize(L, "http.fetch "+string(sum.Sum(nil)), func() outgoing.Response { return s.fetch(L, r) })
 	if answer.Error != "" {
 		return engine.Nothing(L, "http.fetch", answer.Error)
 	}
@@ -41,7 +41,7 @@ func httpFetch(L *lua.LState) int {
 	if answer.BodyError != "" && (r.Method == http.MethodGet || r.Method == http.MethodHead) {
 		return engine.Nothing(L, "http.fetch", fmt.Sprintf("%s (status %d)", answer.BodyError, answer.Status))
 	}
-	kept := &engine.Of(L).Kept // as Answers keep it until the call ends
+	kept := &engine.Of(L).Kept // the memo holds it until the call ends
 	*kept = append(*kept, lua.LString(answer.Body.String()))
 	return engine.Return(L, answerTable(L, &answer))
 }
@@ -61,10 +61,10 @@ func hasSideEffects(L *lua.LState, r *outgoing.Request) bool {
 
 // fetch waits for an answer as long as the call may.
 func (s *Session) fetch(L *lua.LState, r *outgoing.Request) outgoing.Response {
-	if s.Request.Answers == nil {
-		s.Request.Answers = &Answers{}
+	if s.Request.Memo == nil {
+		s.Request.Memo = &model.Memo{}
 	}
-	waited := &s.Request.Answers.fetching
+	waited := &s.Request.Memo.FetchTime
 	if *waited >= fetchTime {
 		return outgoing.Response{URL: r.URL.String(), Error: "the call has waited for answers for 10 s, which is all that it may; http.send needs no time of a call"}
 	}

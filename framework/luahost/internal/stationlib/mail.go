@@ -65,7 +65,7 @@ func (s *Session) admits(L *lua.LState, m *outgoing.Mail) error {
 // unsent has the station tell people of a mail that was refused for another reason than what it holds: visitors write wrong addresses.
 func (s *Session) unsent(err error) error {
 	if err != nil {
-		s.Object.Unsent(err.Error())
+		s.Object.EmailRefused(err.Error())
 	}
 	return err
 }

@@ -44,7 +44,7 @@ func objectsCall(L *lua.LState) int {
 		r, err = engine.Wait(L, func(context.Context) (model.Result, error) { return s.Object.Invoke(c) })
 	}
 	if err != nil {
-		if errors.Is(err, ErrAgain) {
+		if errors.Is(err, model.ErrRetry) {
 			engine.Abort(L, err)
 		}
 		e := errs.From(err)

@@ -1,0 +1,119 @@
+package model
+
+import (
+	"context"
+	"time"
+
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Object is the transaction in which a script runs: the kernel implements it, and the script runtime calls it from the
+// goroutine that runs the call.
+//
+// An error ends the call, and the script cannot catch it, unless the method says otherwise. Methods that take a context
+// may wait for storage until the context ends. A yield function ends the call by panicking.
+type Object interface {
+	// Get returns the value of a key as canonical JSON. The caller must not modify it.
+	Get(key string) (value []byte, ok bool)
+
+	// Set stages a value, which must be canonical JSON, and takes ownership of it. It returns errs.Limit if the staged
+	// writes or the state would exceed their limits.
+	Set(key string, value []byte) error
+
+	// Delete stages the removal of a key. The key need not exist.
+	Delete(key string) error
+
+	// Range calls yield for the keys with a prefix, including staged ones, in byte order or its reverse. It starts after
+	// the key after, if that is not empty, and stops when yield returns false. yield must not change the state.
+	Range(prefix, after string, reverse bool, yield func(key string, value []byte) bool)
+
+	// Log stages a log entry and takes ownership of fields, which is a JSON object or nil.
+	Log(level storage.Level, message string, fields []byte) error
+
+	// EmailRefused records that the station refused an email for a reason that the operator can fix.
+	EmailRefused(reason string)
+
+	// Logs returns a page of the object's log; q.Object is ignored. The log contains the entries of all earlier calls
+	// and none of this one. An invalid query returns errs.Invalid, which the script may catch.
+	Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error)
+
+	// Invoke calls another object, in a transaction of its own, and waits until the result is durable or c.Deadline has
+	// passed. The caller sets Object, Station, Method, Path, Type, Body and Deadline; Invoke adds the identity and the
+	// call chain. The script receives errors as values, except ErrRetry, which ends the call.
+	Invoke(c Call) (Result, error)
+
+	// InService returns the ids of the objects in service that have a prefix, in byte order.
+	InService(prefix string) []id.Object
+
+	// Exists reports whether an object is in service.
+	Exists(name id.Object) bool
+
+	// File returns the metadata of a file, which may be a staged one.
+	File(ctx context.Context, name string) (f storage.File, ok bool, err error)
+
+	// EachFile calls yield for the files in the byte order of their names, until yield returns false. yield must not
+	// change any file.
+	EachFile(ctx context.Context, yield func(f storage.File) bool) error
+
+	// ReadFile returns the content of an existing file.
+	ReadFile(ctx context.Context, name string) ([]byte, error)
+
+	// PutFile stages a file. It returns errs.Limit if the file, the object's files or the staged writes would exceed
+	// their limits.
+	PutFile(ctx context.Context, name, media, data string) (storage.File, error)
+
+	// PutUpload stages a file with the content of one of the call's uploads. An upload may become several files. Errors
+	// are those of PutFile, and errs.Unavailable if the upload has expired.
+	PutUpload(ctx context.Context, name, media string, u Uploaded) (storage.File, error)
+
+	// DeleteFile stages the removal of a file. The file need not exist.
+	DeleteFile(ctx context.Context, name string) error
+
+	// Schedule stages a job. It replaces a waiting or failed job with the same name. Errors are those of Set.
+	Schedule(j jobs.Job) error
+
+	// Cancel stages the removal of the waiting or failed job with a name, and reports whether there is one.
+	Cancel(name string) (found bool, err error)
+
+	// LockForWrite takes the object's write lock for the rest of the call, waiting for it until the call's deadline. It
+	// returns ErrRetry if the object has changed since the call began.
+	LockForWrite() error
+
+	// Fetch sends a request and waits for the response; a failure to get one is in Response.Error. Other calls run
+	// meanwhile. With r.SideEffects, which requires LockForWrite, the call is never rerun afterwards.
+	Fetch(ctx context.Context, r *outgoing.Request) (outgoing.Response, error)
+}
+
+// Request is a call as the kernel passes it to the script runtime.
+type Request struct {
+	Call     Call
+	Station  id.Station // that runs the call
+	Version  uint64     // of the script
+	Deadline time.Time  // zero leaves only the runtime's own time limit
+
+	// Yield, if not nil, is called on the call's goroutine after every 10 ms of computation, so that the kernel can run
+	// other calls first. The time counts toward the deadline. The runtime may call it in the middle of Object.Range.
+	// It must not panic or use the VM.
+	Yield func()
+
+	// Wait, if not nil, runs work that blocks, or that takes long without using the VM, on the call's goroutine. The
+	// kernel may run other calls meanwhile. The time counts toward the deadline. An error means that work did not run,
+	// and ends the call.
+	Wait func(work func()) error
+
+	// Memo, if not nil, holds the results that earlier runs of the call obtained.
+	Memo *Memo
+
+	// Redact, if not nil, receives the names in the script's `object.redact`.
+	Redact *[]string
+}
+
+// ErrRetry ends a call whose snapshot is stale. The kernel then runs the call again from the start.
+var ErrRetry = errs.New(errs.Unavailable, "", "The object has changed since the call began, and the call runs again.")
+
+// SmallVM is the size in bytes up to which a VM does not count toward the memory budget of all scripts.
+const SmallVM = 1 << 20
