@@ -65,10 +65,10 @@ func (x *exchange) sendCall(ctx context.Context, object id.Object, w *wantedCall
 		err = inner.takeBody(&c)
 	}
 	if err != nil {
-		x.host.DropUploads(&c)
+		x.Kernel.DropUploads(&c)
 		return x.madeRow(ctx, &c, model.Result{}, err), nil
 	}
-	result, err := x.host.Invoke(ctx, c)
+	result, err := x.callObject(ctx, &c)
 	return x.madeRow(ctx, &c, result, err), nil
 }
 

@@ -80,7 +80,7 @@ func (b *beats) last(ctx context.Context, x *exchange) (fields, error) {
 }
 
 func (x *exchange) beat(ctx context.Context) (fields, error) {
-	stations := x.host.Cluster(ctx)
+	stations := x.Cluster.Info(ctx)
 	figures, err := x.figures(ctx, "", args{})
 	if err != nil {
 		return nil, err

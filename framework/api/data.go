@@ -79,7 +79,7 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (fields,
 	if one {
 		q.Prefix, q.Limit = key, 1 // the first with a prefix is the prefix itself
 	}
-	page, more, err := x.host.State(ctx, q)
+	page, more, err := x.Kernel.State(ctx, q)
 	switch {
 	case err != nil:
 		return nil, err
@@ -134,7 +134,7 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (fiel
 	if s.IfAbsent, err = x.ifAbsent(); err != nil {
 		return nil, err
 	}
-	hash, err := x.host.SetState(ctx, s)
+	hash, err := x.storeValue(ctx, s)
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (f
 	if err != nil {
 		return nil, err
 	}
-	err = x.host.DeleteState(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id})
+	err = x.removeValue(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id})
 	return fields{"message", "The key is deleted", "object_id", object, "key", p["key"]}, err
 }
 
@@ -168,7 +168,7 @@ func (x *exchange) changesKey(p args) error {
 
 // file answers GET ?file=NAME.
 func (x *exchange) file(ctx context.Context, object id.Object, p args) (fields, error) {
-	f, err := x.host.File(ctx, object, p["file"])
+	f, err := x.statFile(ctx, object, p["file"])
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +199,7 @@ func (x *exchange) putFile(ctx context.Context, object id.Object, p args) (field
 	if err := x.acquire(uploadSlots, 1); err != nil {
 		return nil, err
 	}
-	stored, isNew, err := x.host.PutFile(ctx, f, x.body())
+	stored, isNew, err := x.storeFile(ctx, f, x.body())
 	if err != nil {
 		return nil, err
 	}
@@ -253,6 +253,6 @@ func (x *exchange) deleteFile(ctx context.Context, object id.Object, p args) (fi
 	if err != nil {
 		return nil, err
 	}
-	err = x.host.DeleteFile(ctx, model.FileChange{Object: object, Name: p["file"], IfMatch: match, RequestID: x.id})
+	err = x.removeFile(ctx, model.FileChange{Object: object, Name: p["file"], IfMatch: match, RequestID: x.id})
 	return fields{"message", "The file is deleted", "object_id", object, "name", p["file"]}, err
 }

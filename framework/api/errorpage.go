@@ -93,7 +93,7 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 		return nil
 	}
 	get := func(values []model.Field) ([]byte, error) {
-		return x.host.ErrorPage(x.r.Context(), x.Caller, x.Site, values)
+		return x.Sources.ErrorPage(x.r.Context(), x.Caller, x.Site, values)
 	}
 	if x.trial != nil && x.trial.ErrorPage != nil {
 		get = x.trial.ErrorPage
@@ -115,7 +115,7 @@ func (x *exchange) hasStart() bool {
 	if x.Site == "" || x.r.URL.Path == "/" {
 		return false
 	}
-	d, err := x.host.Declared(x.r.Context(), x.Site)
+	d, err := x.Sources.DeclaredBy(x.r.Context(), x.Site)
 	if err != nil {
 		return false
 	}

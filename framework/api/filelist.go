@@ -41,7 +41,7 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (fields,
 	if delimiter == "" && !newest && most < math.MaxInt {
 		q.After, q.Limit = after, most // no other file has to be read
 	}
-	all, more, err := x.host.Files(ctx, q)
+	all, more, err := x.listFiles(ctx, q)
 	if err != nil {
 		return nil, err
 	}

@@ -36,7 +36,7 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (fie
 	x.r.Body = http.MaxBytesReader(x.w, x.r.Body, maxFiles+x.MaxBody)
 	t := folderTar{body: x.body()}
 	t.Reader = tar.NewReader(io.MultiReader(t.body, cut{}))
-	stored, deleted, err := x.host.PutFolder(ctx, f, t.next)
+	stored, deleted, err := x.storeFolder(ctx, f, t.next)
 	if err = cmp.Or(t.body.err, err); err != nil { // what ended the body made the archive a bad one
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 
 // metadata answers ?metadata=true: what the script declares, then what the station knows.
 func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (fields, error) {
-	m, err := x.host.Metadata(ctx, x.Caller, object)
+	m, err := x.Sources.Metadata(ctx, x.Caller, object)
 	if err != nil {
 		return nil, err
 	}
@@ -36,22 +36,26 @@ func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (fiel
 
 // status answers ?status=true.
 func (x *exchange) status(ctx context.Context, object id.Object, _ args) (fields, error) {
-	s, home, err := x.host.Status(ctx, object)
+	s, err := x.Kernel.Status(object)
+	if err != nil {
+		return nil, err
+	}
+	home := x.Cluster.Placement(ctx, object)
 	return fields{
 		"object_id", object, "running", s.Running, "queued", s.Queued, "warm", s.Warm, "ran_twice", s.Twice, "home", home.Station, "home_since", some(home.Since),
-		"copies", rows(home.Copies, func(c *membership.Copy) fields {
+		"copies", rows(home.Replicas, func(c *membership.Replica) fields {
 			if !c.Known {
 				return fields{"station_id", c.Station}
 			}
 			return fields{"station_id", c.Station, "missing_commits", c.Missing}
 		}),
-	}, err
+	}, nil
 }
 
 // test answers ?test=true. Tests that fail are an answer like any other: the
 // request did what it asked for.
 func (x *exchange) test(ctx context.Context, object id.Object, _ args) (fields, error) {
-	report, err := x.host.Test(ctx, object)
+	report, err := x.Sources.Test(ctx, object)
 	return reportFields(&report), err
 }
 
@@ -61,7 +65,7 @@ func (x *exchange) testDraft(ctx context.Context, object id.Object, _ args) (fie
 	if err != nil {
 		return nil, err
 	}
-	report, err := x.host.TestDraft(ctx, p)
+	report, err := x.Sources.TestDraft(ctx, p)
 	return reportFields(&report), err
 }
 

@@ -104,13 +104,12 @@ func (x *exchange) takeFile(c *model.Call, body *formBody, part *multipart.Part,
 	}
 	ctx, cancel := x.detached()
 	defer cancel()
-	var stored storage.Upload
-	var err error
-	if content := io.MultiReader(bytes.NewReader(first), file); x.drafted { // which may answer others than the object
-		stored, err = x.host.Receive(ctx, c.Object, content)
-	} else {
-		stored, err = x.host.Upload(ctx, c.Object, c.Method, c.Route, content)
+	if !x.drafted { // a draft may have other handlers than the object
+		if err := x.Sources.CheckHandler(ctx, c.Object, c.Method, c.Route); err != nil {
+			return err
+		}
 	}
+	stored, err := x.stageFile(ctx, c.Object, io.MultiReader(bytes.NewReader(first), file))
 	if err != nil {
 		return err
 	}

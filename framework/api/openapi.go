@@ -34,9 +34,9 @@ func (x *exchange) openapi(ctx context.Context, _ id.Object, p args) (fields, er
 		}
 	}
 	paths[objectPath]["parameters"] = []jsonObject{{"name": "id", "in": "path", "required": true, "schema": jsonObject{"type": "string"}}}
-	list, _ := x.host.Objects(storage.ObjectsQuery{Prefix: p["prefix"]})
+	list, _ := x.Sources.Page(storage.ObjectsQuery{Prefix: p["prefix"]})
 	for _, o := range list {
-		d, err := x.host.Declared(ctx, o.Object)
+		d, err := x.Sources.DeclaredBy(ctx, o.Object)
 		if err != nil {
 			return nil, err
 		}
@@ -45,7 +45,7 @@ func (x *exchange) openapi(ctx context.Context, _ id.Object, p args) (fields, er
 	}
 	text, err := textOf(fields{
 		"openapi", "3.1.0",
-		"info", jsonObject{"title": "The station " + string(x.station) + " and its objects", "version": x.host.Program()},
+		"info", jsonObject{"title": "The station " + string(x.station) + " and its objects", "version": x.Version},
 		"paths", paths,
 	})
 	if err == nil {

@@ -66,7 +66,7 @@ func (x *exchange) rollback(object id.Object, c *model.Call) error {
 	if err != nil {
 		return err
 	}
-	done, err := x.host.Rollback(ctx, sources.Publication{Object: object, Author: sent.Author, Message: sent.Message, IfMatch: match}, version)
+	done, err := x.Sources.Rollback(ctx, sources.Publication{Object: object, Author: sent.Author, Message: sent.Message, IfMatch: match}, version)
 	if err == nil {
 		x.setETag(done.Hash)
 		x.sendJSON(http.StatusOK, fields{

@@ -61,14 +61,14 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 	if err != nil {
 		return nil, err
 	}
-	if home := x.others.Elsewhere(object); home != "" {
+	if home := x.Cluster.Elsewhere(object); home != "" {
 		x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(sent)), int64(len(sent))
 		return nil, x.passOn(ctx, home, object)
 	}
-	if err := x.others.AwaitHome(ctx, object); err != nil {
+	if err := x.Cluster.AwaitHome(ctx, object); err != nil {
 		return nil, err
 	}
-	t := sources.Trial{Call: model.Call{Object: object, RequestID: x.id}, Repeats: w.Repeats, Job: w.Job, Replies: make([]sources.Reply, len(w.Replies))}
+	t := sources.DryRun{Call: model.Call{Object: object, RequestID: x.id}, Replay: w.Repeats, Job: w.Job, Replies: make([]sources.Reply, len(w.Replies))}
 	if t.Draft, err = draft(object, w.Draft); err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 	}
 	t.Call = c
 	defer inner.release()
-	defer x.host.DropUploads(&t.Call)
+	defer x.Kernel.DropUploads(&t.Call)
 	if inner.drafted = t.Draft != nil; !inner.drafted { // the draft says itself who may call it
 		err = inner.allow(call, object)
 	}
@@ -234,8 +234,8 @@ func (w *wantedReply) reply() (sources.Reply, error) {
 }
 
 // tried makes a call that changes nothing, and says what came of it.
-func (x *exchange) tried(ctx context.Context, t sources.Trial) (fields, error) {
-	tried, err := x.host.Try(ctx, t)
+func (x *exchange) tried(ctx context.Context, t sources.DryRun) (fields, error) {
+	tried, err := x.Sources.DryRun(ctx, t)
 	if err != nil {
 		return nil, err
 	}

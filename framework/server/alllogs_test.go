@@ -24,7 +24,7 @@ const chatty = `function GET(request) log.info(request.text or "said", { n = req
 function PUT() state.set("n", 1) return "ok" end`
 
 func (b *bench) say(object id.Object, text string) error {
-	_, err := b.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Query: []model.Field{{Name: "text", Value: text}}})
+	_, err := b.invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Query: []model.Field{{Name: "text", Value: text}}})
 	return err
 }
 
@@ -39,13 +39,13 @@ func texts(p logs.Page) (list []string) {
 // stored puts entries with given times into the log of an object that has none, past the kernel.
 func (b *bench) stored(object id.Object, micros []int64, text func(i int) string) {
 	b.t.Helper()
-	info, err := b.dispatch.Info(b.t.Context(), object)
+	info, err := b.Kernel.Info(b.t.Context(), object)
 	b.must(err)
 	c := storage.Commit{Object: object, Incarnation: 1, Sequence: info.Sequence + 1, Position: info.Position, Stamp: hlc.Stamp{Time: hlc.At(time.Now()), Station: "s1"}}
 	for i, t := range micros {
 		c.Entries = append(c.Entries, storage.Entry{ID: id.Entry{Station: "s1", Boot: 1, Sequence: uint64(i + 1)}, Time: time.UnixMicro(t), Level: storage.Info, Message: text(i)})
 	}
-	b.must(b.store.(store).Commit(b.t.Context(), []storage.Commit{c})[0])
+	b.must(b.Store.(store).Commit(b.t.Context(), []storage.Commit{c})[0])
 }
 
 // walk reads the logs of all objects page by page.
@@ -168,14 +168,14 @@ func TestAllLogsChange(t *testing.T) {
 	newest("b 2", "a 1")
 	b.must(b.say("a", "3"))
 	newest("a 3", "b 2", "a 1")
-	a, err := b.Export(t.Context(), "a")
+	a, err := b.Sources.Export(t.Context(), b.Store, "a")
 	b.must(err)
 	archive, err := io.ReadAll(a)
 	b.must(errors.Join(err, a.Close()))
 	b.must(b.say("b", "4"))
 	b.must(b.kill("a"))
 	newest("b 4", "b 2")
-	_, err = b.Import(t.Context(), "d", bytes.NewReader(archive))
+	_, err = b.Sources.Import(t.Context(), b.Store, "d", bytes.NewReader(archive))
 	b.must(err)
 	b.must(b.say("c", "5"))
 	newest("c 5", "b 4", "d 3", "b 2", "d 1")

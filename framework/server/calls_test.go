@@ -12,7 +12,7 @@ func TestPathsOfEarlierRoutes(t *testing.T) {
 	const script = `route("GET /%s/{token}", function() error("no") end) route("GET /help", function() return "?" end)`
 	b := newBench(t, "a.lua", fmt.Sprintf(script, "reset"))
 	for _, path := range []string{"/reset/hunter%202", "/help"} { // the first one fails
-		_, _ = b.Invoke(t.Context(), model.Call{
+		_, _ = b.invoke(t.Context(), model.Call{
 			Object: "a", Method: "GET", Path: path, Route: path, Caller: operator, Header: []model.Field{{Name: "Referer", Value: "http://a.example" + path}},
 		})
 	}

@@ -133,12 +133,12 @@ func (h *Host) pick(q *observe.ChangesQuery, all []changefeed.Change) (c observe
 
 // changed gives an object as it is now; is is false for a module.
 func (h *Host) changed(object id.Object) (o observe.ChangedObject, is bool) {
-	s, err := h.objects.Look(object)
+	s, err := h.Sources.Look(object)
 	if err != nil {
 		return observe.ChangedObject{Source: model.Source{Object: object}, Gone: true}, true
 	}
 	o = observe.ChangedObject{Source: s.Source, Home: h.station}
-	if elsewhere := h.Elsewhere(object); elsewhere != "" {
+	if elsewhere := h.Cluster.Elsewhere(object); elsewhere != "" {
 		o.Home = elsewhere
 	}
 	o.Text = nil

@@ -85,7 +85,7 @@ func (b *bench) call(object id.Object, method string, query ...string) {
 	for i := 0; i < len(query); i += 2 {
 		c.Query = append(c.Query, model.Field{Name: query[i], Value: query[i+1]})
 	}
-	_, err := b.Invoke(b.t.Context(), c)
+	_, err := b.invoke(b.t.Context(), c)
 	b.must(err)
 }
 

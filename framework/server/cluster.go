@@ -15,11 +15,12 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/framework/server/config"
-	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
@@ -134,7 +135,7 @@ func takePart(ctx context.Context, c *Config, me *cluster.Identity, plugins *plu
 // answerStations has other stations answered. It starts this one anew when it has got another place in the cluster, and
 // stops it if another machine runs with its key.
 func (h *Host) answerStations(ctx context.Context, api http.Handler) {
-	h.node.Serve(cluster.Service{API: api, Invoke: h.Invoke, Versions: h.objects.VersionsBetween, Follow: h.objects.AwaitVersion, Report: h.report, Calls: h.dispatch.CallsOf, Handlers: h.questions()})
+	h.node.Serve(cluster.Service{API: api, Invoke: h.invoke, Versions: h.Sources.VersionsBetween, Follow: h.Sources.AwaitVersion, Report: h.Cluster.(*membership.Member).Report, Calls: h.Kernel.CallsOf, Handlers: h.questions()})
 	go func() {
 		select {
 		case <-h.node.RestartNeeded():
@@ -154,112 +155,42 @@ func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) str
 	return ""
 }
 
-// Cluster says which stations there are.
-func (h *Host) Cluster(ctx context.Context) cluster.Info {
-	if h.node == nil {
-		r := h.report(ctx)
-		return cluster.Info{Leader: h.station, Members: []cluster.Member{{
-			Station: h.station, Version: h.version, Active: true, Heartbeat: time.Now(), CPU: r.CPU, Memory: r.Memory,
-			Objects: r.Objects, Voter: true, Homes: r.Objects,
-		}}}
-	}
-	return h.node.Members()
-}
+// progressInterval is the pause between two reports of the initial sync's progress.
+const progressInterval = 100 * time.Millisecond
 
-// report is what other stations learn of this one.
-func (h *Host) report(ctx context.Context) cluster.Report {
-	l := h.machine.Load(ctx)
-	r := cluster.Report{URL: h.url, CPU: l.Processors, ProcessCPU: l.Own, Memory: l.Memory, Objects: h.objects.Count()}
-	if h.copies != nil {
-		r.Lags, r.Syncing = map[id.Station]time.Duration{}, !h.copies.SyncProgress().Done
-		for station, l := range h.copies.Lag() {
-			r.Lags[station] = l.Time
+// tellCopying tells a function how far this station is until it has all, and the log how long it took. Tell may be nil.
+func (h *Host) tellCopying(ctx context.Context, tell func(replication.SyncProgress)) {
+	for began := time.Now(); ; {
+		now := h.copies.SyncProgress()
+		if tell != nil && now.Objects > 0 {
+			tell(now)
+		}
+		if now.Done {
+			if now.Objects > 0 {
+				h.log.Info("the station has caught up with its peers",
+					"objects", now.Objects, "bytes", now.Bytes, "took", time.Since(began).Round(time.Millisecond))
+			}
+			return
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(progressInterval):
 		}
 	}
-	return r
 }
 
-// Elsewhere gives the station that runs an object, where that is another one than this.
-func (h *Host) Elsewhere(object id.Object) id.Station {
-	if h.node == nil {
-		return ""
+// invoke runs a call that another station forwarded.
+func (h *Host) invoke(ctx context.Context, c model.Call) (model.Result, error) {
+	r, err := h.Kernel.Invoke(ctx, c)
+	if err != nil {
+		return model.Result{}, h.Sources.CallerError(err, c)
 	}
-	if home := h.node.Home(object); home != h.station {
-		return home
-	}
-	return ""
+	return r, nil
 }
 
-// AwaitHome waits until this station, an object's home, has all that earlier homes had, but no longer than a call would.
-func (h *Host) AwaitHome(ctx context.Context, object id.Object) error {
-	if h.copies == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, h.dispatch.Limits.MaxTime)
-	defer cancel()
-	return h.copies.AwaitOpen(ctx, object)
-}
-
-// Pass passes a request on to another station, once. After an error nothing was written to w.
-func (h *Host) Pass(w http.ResponseWriter, r *http.Request, to id.Station) error {
-	if h.node == nil {
-		return errs.New(errs.NotFound, "no_such_station", "There is no station %q: this station is in no cluster.", to)
-	}
-	return h.node.ForwardHTTP(w, r, to)
-}
-
-// awaitOthers waits for a moment until all stations of the cluster run a version of an object, or
-// none does, which is version 0.
-func (h *Host) awaitOthers(ctx context.Context, object id.Object, version uint64) {
-	if h.node != nil {
-		h.node.AwaitPeers(ctx, object, version)
-	}
-}
-
-// errNoCluster is the error of what only a member of a cluster can do.
-func errNoCluster() error {
-	return errs.New(errs.Conflict, "no_cluster", "This station is in no cluster; \"station cluster init\" founds one.")
-}
-
-// Found makes this station the first of a cluster. It starts anew as such within a moment.
-// Where listen and advertise are empty, the settings say at which address the others reach it.
-func (h *Host) Found(ctx context.Context, listen, advertise string) error {
-	s := h.settings
-	s.Listen, s.Advertise = cmp.Or(listen, s.Listen), cmp.Or(advertise, s.Advertise)
-	if _, err := cluster.Bootstrap(ctx, clusterFolder(h.data), h.station, s); err != nil {
-		return err
-	}
-	h.anew(errAnew)
-	return nil
-}
-
-// JoinToken gives the secret with which other stations join.
-func (h *Host) JoinToken() (string, error) {
-	if h.node == nil {
-		return "", errNoCluster()
-	}
-	return h.node.Token()
-}
-
-// RemoveStation removes another station from the cluster for good.
-func (h *Host) RemoveStation(ctx context.Context, station id.Station) error {
-	if h.node == nil {
-		return errNoCluster()
-	}
-	return h.node.Remove(ctx, station)
-}
-
-// Recover makes this station decide alone, since the others that had votes are lost. It starts anew within a moment.
-func (h *Host) Recover() error {
-	if h.node == nil {
-		return errNoCluster()
-	}
-	if leader := h.node.Members().Leader; leader != "" {
-		return errs.New(errs.Conflict, "has_leader", "The cluster has a leader, %s, and can save: there is nothing to recover.", leader)
-	}
-	if err := cluster.Recover(clusterFolder(h.data)); err != nil {
-		return err
-	}
-	h.anew(errAnew)
-	return nil
+// load measures this station for the cluster's member list.
+func (h *Host) load(ctx context.Context) cluster.Report {
+	l := h.machine.Load(ctx)
+	return cluster.Report{URL: h.url, CPU: l.Processors, ProcessCPU: l.Own, Memory: l.Memory, Objects: h.Sources.Count()}
 }

@@ -68,7 +68,7 @@ func (f *failedJobs) scan(ctx context.Context, h *Host) error {
 		f.now = map[id.Object]jobsSeen{}
 	}
 	for {
-		page, err := h.store.Objects(ctx, storage.ObjectsQuery{After: f.after, Limit: storage.MaxPage})
+		page, err := h.Store.Objects(ctx, storage.ObjectsQuery{After: f.after, Limit: storage.MaxPage})
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (f *failedJobs) scan(ctx context.Context, h *Host) error {
 
 // look reads the failed jobs of an object that runs here, unless it has not changed.
 func (f *failedJobs) look(ctx context.Context, h *Host, o *storage.ObjectInfo) error {
-	if o.Due <= storage.Held || h.Elsewhere(o.Object) != "" || h.inService(o.Object) != nil {
+	if o.Due <= storage.Held || h.Cluster.Elsewhere(o.Object) != "" || h.Sources.CheckInService(o.Object) != nil {
 		return nil //nolint:nilerr // no job of such an object runs
 	}
 	seen := f.before[o.Object]

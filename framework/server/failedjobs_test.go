@@ -25,7 +25,7 @@ func (s *hanging) Objects(context.Context, storage.ObjectsQuery) ([]storage.Obje
 func TestFailedJobsAfterAHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &hanging{}
-		h := &Host{store: s}
+		h := &Host{Store: s}
 		for range 2 {
 			if _, err := h.failedJobs.list(t.Context(), h); err != nil {
 				t.Fatal(err)

@@ -36,10 +36,10 @@ func (h *Host) Figures(ctx context.Context, q stats.Query) (stats.Report, error)
 		return stats.Report{}, errs.New(errs.Invalid, "bad_parameter", "Stats can be sorted by errors, slow or busy, not by %q.", q.Sort)
 	}
 	ask := figuresQuestion{Window: stats.NewWindow(q.Since, time.Now()), Sort: q.Sort, Limit: q.Limit}
-	stations := h.stations()
+	stations := h.Cluster.Stations()
 	answering := stations
 	if q.Object != "" {
-		if _, err := h.objects.Find(q.Object); err != nil {
+		if _, err := h.Sources.Find(q.Object); err != nil {
 			return stats.Report{}, err
 		}
 		ask.Objects = []id.Object{q.Object}
@@ -58,18 +58,6 @@ func (h *Host) Figures(ctx context.Context, q stats.Query) (stats.Report, error)
 	return f, nil
 }
 
-// stations gives all stations of the cluster, this one among them.
-func (h *Host) stations() []id.Station {
-	if h.node == nil {
-		return []id.Station{h.station}
-	}
-	var all []id.Station
-	for _, s := range h.node.Registry.Stations() {
-		all = append(all, s.ID)
-	}
-	return all
-}
-
 // askAll asks stations the same, this one among them, and leaves out those that do not answer in time.
 func askAll[Question, Answer any](ctx context.Context, h *Host, stations []id.Station, path string, q Question, own func(Question) Answer) map[id.Station]Answer {
 	ctx, cancel := context.WithTimeout(ctx, figuresTime)
@@ -78,7 +66,7 @@ func askAll[Question, Answer any](ctx context.Context, h *Host, stations []id.St
 		if station == h.station {
 			return own(q), true
 		}
-		err := h.node.Request(ctx, station, path, q, &answer)
+		err := h.Cluster.Request(ctx, station, path, q, &answer)
 		return answer, err == nil
 	})
 }
@@ -102,13 +90,13 @@ func (h *Host) questions() map[string]cluster.Handler {
 }
 
 func (h *Host) firstObjects(q figuresQuestion) []id.Object {
-	return h.dispatch.Figures.First(q.Window, q.Sort, q.Limit)
+	return h.Kernel.Figures.First(q.Window, q.Sort, q.Limit)
 }
 
 func (h *Host) sumFigures(q figuresQuestion) *stats.Sums {
-	sums := h.dispatch.Figures.Sums(q.Window, q.Objects)
+	sums := h.Kernel.Figures.Sums(q.Window, q.Objects)
 	for object, s := range sums.Objects {
-		if status, err := h.dispatch.Status(object); err == nil { // else it is deleted, and nobody waits
+		if status, err := h.Kernel.Status(object); err == nil { // else it is deleted, and nobody waits
 			s.Queued = status.Queued
 		}
 	}
@@ -127,10 +115,7 @@ func (h *Host) told(q *figuresQuestion, all *stats.Sums) stats.Report {
 	objects := all.Sorted(q.Sort)
 	for _, object := range objects[:min(len(objects), q.Limit)] {
 		s := all.Objects[object]
-		o := stats.ObjectStats{Object: object, CallStats: figureOf(s), Home: h.station, Queued: s.Queued}
-		if h.node != nil {
-			o.Home = h.node.Home(object)
-		}
+		o := stats.ObjectStats{Object: object, CallStats: figureOf(s), Home: h.Cluster.Home(object), Queued: s.Queued}
 		f.Objects = append(f.Objects, o)
 		f.Others.Calls -= s.Calls
 		f.Others.Errors -= s.Errors
@@ -144,4 +129,27 @@ func figureOf(s *stats.Sum) stats.CallStats {
 		f.LastError = time.Unix(s.LastError, 0)
 	}
 	return f
+}
+
+const queuesPath = "/queues"
+
+// Queues says how many calls wait for each of some objects, whichever stations run them. What is not in service, or runs on a
+// station that does not answer, is left out.
+func (h *Host) Queues(ctx context.Context, objects []id.Object) map[id.Object]int {
+	all := map[id.Object]int{}
+	for _, queues := range askAll(ctx, h, h.Cluster.Stations(), queuesPath, objects, h.queues) {
+		maps.Copy(all, queues)
+	}
+	return all
+}
+
+// queues does so for those that this station runs.
+func (h *Host) queues(objects []id.Object) map[id.Object]int {
+	own := map[id.Object]int{}
+	for _, object := range objects {
+		if s, err := h.Kernel.Status(object); err == nil && h.Cluster.Elsewhere(object) == "" {
+			own[object] = s.Queued
+		}
+	}
+	return own
 }

@@ -24,7 +24,7 @@ function refuse() fail(404, "no", "No.") end
 function work() end`, "quiet.lua", returns("well"))
 	began := time.Now()
 	call := func(method string, query ...model.Field) {
-		_, _ = b.Invoke(t.Context(), model.Call{Object: "shop", Method: method, Query: query, Caller: operator}) // the figures say how it went
+		_, _ = b.invoke(t.Context(), model.Call{Object: "shop", Method: method, Query: query, Caller: operator}) // the figures say how it went
 	}
 	for range 10 {
 		call("GET")
@@ -60,7 +60,7 @@ function work() end`, "quiet.lua", returns("well"))
 	fails(t, "to look at no object", err, errs.NotFound, "not_found")
 	_, err = b.Figures(t.Context(), stats.Query{Sort: "size"})
 	fails(t, "to sort by size", err, errs.Invalid, "bad_parameter")
-	b.must(b.Delete(t.Context(), "shop", ""))
+	b.must(b.Sources.Delete(t.Context(), "shop", ""))
 	f, err = b.Figures(t.Context(), stats.Query{Sort: stats.ByErrors, Limit: 9})
 	if err != nil || len(f.Objects) != 1 || f.Objects[0].Object != "quiet" || f.Others != want {
 		t.Errorf("once the object is deleted, %d are listed, and the others have %+v, %v", len(f.Objects), f.Others, err)

@@ -105,17 +105,17 @@ func (b *bench) save(name, text string) {
 
 // put saves a text as a call over HTTP does.
 func (b *bench) put(object id.Object, text string) error {
-	_, err := b.Publish(b.t.Context(), sources.Publication{Object: object, Text: []byte(text)})
+	_, err := b.Sources.Publish(b.t.Context(), sources.Publication{Object: object, Text: []byte(text)})
 	return err
 }
 
 func (b *bench) kill(object id.Object) error {
-	return b.Delete(b.t.Context(), object, "")
+	return b.Sources.Delete(b.t.Context(), object, "")
 }
 
 // answer gives what GET of an object answers, or its error's code.
 func (b *bench) answer(object id.Object) string {
-	r, err := b.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Caller: operator})
+	r, err := b.invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Caller: operator})
 	if err != nil {
 		return errs.From(err).CodeOf()
 	}
@@ -140,3 +140,11 @@ func (b *bench) until(what string, ok func() bool) {
 func returns(text string) string { return fmt.Sprintf("function GET() return %q end", text) }
 
 const broken = "local x = 1\nfunction GET( end"
+
+// fails wants an error of a kind and a code, empty for the kind's own.
+func fails(t *testing.T, what string, err error, kind errs.Kind, code string) {
+	t.Helper()
+	if e := errs.From(err); e == nil || e.Kind != kind || code != "" && e.CodeOf() != code {
+		t.Errorf("%s: %v, want %v %q", what, err, kind, code)
+	}
+}

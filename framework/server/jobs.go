@@ -19,7 +19,7 @@ import (
 func (h *Host) Jobs(ctx context.Context, q storage.ObjectsQuery) (list []model.JobsOf, more bool, err error) {
 	most := q.Limit
 	for q.Limit = storage.MaxPage; ; {
-		page, err := h.store.Objects(ctx, q)
+		page, err := h.Store.Objects(ctx, q)
 		if err != nil {
 			return nil, false, err
 		}
@@ -52,7 +52,7 @@ func (h *Host) NoJobs() string {
 	switch {
 	case h.outgoing.Off:
 		return "No job runs, and no request or mail leaves, since the station was started with no_jobs."
-	case h.node != nil && h.node.Members().Leader == "":
+	case !h.Cluster.HasLeader():
 		return "No job runs as long as this station hears of no leader of its cluster."
 	}
 	return ""
@@ -60,10 +60,10 @@ func (h *Host) NoJobs() string {
 
 // ObjectJobs lists the jobs of an object that runs here. It asks storage and not the object, so that one whose calls hang answers too.
 func (h *Host) ObjectJobs(ctx context.Context, object id.Object) (model.JobList, error) {
-	if err := h.inService(object); err != nil {
+	if err := h.Sources.CheckInService(object); err != nil {
 		return model.JobList{}, err
 	}
-	info, err := h.dispatch.Info(ctx, object)
+	info, err := h.Kernel.Info(ctx, object)
 	if err != nil {
 		return model.JobList{}, err
 	}
@@ -115,7 +115,7 @@ func (h *Host) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l model.Jo
 		}
 		add(j)
 	})
-	if stopped := h.inService(info.Object); stopped != nil {
+	if stopped := h.Sources.CheckInService(info.Object); stopped != nil {
 		l.State, l.Why, l.Next = model.JobsStopped, errs.From(stopped).Text(), time.Time{}
 	} else if info.Due == storage.Held {
 		l.State, l.Why, l.Next = model.JobsStopped, errs.From(kernel.HeldJobsError(info.Object)).Text(), time.Time{}
@@ -135,7 +135,7 @@ func title(j *jobs.Job) string {
 func (h *Host) eachJob(ctx context.Context, q storage.StateQuery, yield func(*jobs.Job) bool) (more bool, err error) {
 	for left := q.Limit; left > 0; {
 		q.Limit = min(left, storage.MaxPage)
-		page, err := h.store.State(ctx, q)
+		page, err := h.Store.State(ctx, q)
 		if err != nil {
 			return false, err
 		}
@@ -183,12 +183,12 @@ func (h *Host) SteerJob(ctx context.Context, order model.JobOrder) (run *model.J
 		return nil, errs.New(errs.Conflict, "jobs_stopped", "%s", why)
 	}
 	began := time.Now()
-	j, err := h.dispatch.SteerJob(ctx, order, func(j jobs.Job) bool { return h.scheduler.Sends(order.Object, j) })
+	j, err := h.Kernel.SteerJob(ctx, order, func(j jobs.Job) bool { return h.scheduler.Sends(order.Object, j) })
 	if err != nil || !runs {
 		return nil, err
 	}
 	h.scheduler.Look(order.Object) // it may rest after jobs that could not run
-	ctx, cancel := context.WithTimeout(ctx, h.dispatch.Limits.Time)
+	ctx, cancel := context.WithTimeout(ctx, h.Kernel.Limits.Time)
 	defer cancel()
 	if ended, ok := h.scheduler.Await(ctx, order.Object, j.RunKey(), began); ok {
 		run = &ended
@@ -201,17 +201,17 @@ func (h *Host) RetryJobs(ctx context.Context, object id.Object, requestID string
 	if why := h.NoJobs(); why != "" {
 		return 0, errs.New(errs.Conflict, "jobs_stopped", "%s", why)
 	}
-	n, err = h.dispatch.RetryJobs(ctx, object, requestID, func(j jobs.Job) bool { return h.scheduler.Sends(object, j) })
+	n, err = h.Kernel.RetryJobs(ctx, object, requestID, func(j jobs.Job) bool { return h.scheduler.Sends(object, j) })
 	h.scheduler.Look(object) // it may rest after jobs that could not run
 	return n, err
 }
 
 // CancelFailedJobs removes all jobs of an object that failed permanently, and says how many.
 func (h *Host) CancelFailedJobs(ctx context.Context, object id.Object, requestID string) (n int, err error) {
-	return h.dispatch.CancelFailedJobs(ctx, object, requestID)
+	return h.Kernel.CancelFailedJobs(ctx, object, requestID)
 }
 
 // ResumeJobs has an object act that was imported, and so waited. resumed is false if it did not wait.
 func (h *Host) ResumeJobs(ctx context.Context, object id.Object, requestID string) (resumed bool, err error) {
-	return h.dispatch.Resume(ctx, object, requestID)
+	return h.Kernel.Resume(ctx, object, requestID)
 }

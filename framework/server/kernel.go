@@ -42,7 +42,7 @@ type Config struct {
 	// Ready is called once the station answers, with its id, which a cluster may have changed, and
 	// the address of each transport, nil for one that does not listen.
 	Ready   func(station id.Station, addrs []net.Addr)
-	Copying func(replication.Copying) // told again and again how far a station is that has to copy what others have; nil if nobody wants to know
+	Copying func(replication.SyncProgress) // told again and again how far a station is that has to copy what others have; nil if nobody wants to know
 }
 
 // API gives what answers the clients of each transport, until ctx ends; at is nil for one that does not listen.

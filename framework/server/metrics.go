@@ -13,14 +13,14 @@ func (h *Host) Metrics(ctx context.Context) ([]byte, error) {
 	var p metrics.Page
 	p.Calls(h.calls)
 	p.Commits(h.commits)
-	p.Gauge("station_info", "Always 1; which station this is, and the version of its program.", 1, "station", string(h.station), "version", h.version)
+	p.Gauge("station_info", "Always 1; which station this is, and the version of its program.", 1, "station", string(h.station), "version", h.Version)
 	p.Gauge("station_start_time_seconds", "When the station was started, in seconds since 1970.", float64(h.started.UnixMilli())/1000)
-	load := h.dispatch.Load()
+	load := h.Kernel.Load()
 	for _, g := range []struct {
 		name, help string
 		value      int
 	}{
-		{"station_objects", "Objects in service.", h.objects.Count()},
+		{"station_objects", "Objects in service.", h.Sources.Count()},
 		{"station_calls_waiting", "Calls that wait for their object.", load.Waiting},
 		{"station_calls_waiting_max", "Length of the longest call queue of any object.", load.Longest},
 		{"station_scripts_running", "Scripts that run.", load.Running},
@@ -28,23 +28,13 @@ func (h *Host) Metrics(ctx context.Context) ([]byte, error) {
 		{"station_vms", "Lua VMs that are warm or run.", load.VMs},
 		{"station_commits_pending_bytes", "Bytes of commits that storage has not acknowledged yet.", load.Unstored},
 		{"station_warm_bytes", "Bytes that warm objects take, states and VMs.", load.Warm},
-		{"station_warm_limit_bytes", "Bytes that warm objects may take before those that rest are made cold.", h.dispatch.Limits.Warm},
+		{"station_warm_limit_bytes", "Bytes that warm objects may take before those that rest are made cold.", h.Kernel.Limits.Warm},
 		{"station_script_memory_bytes", "Bytes of the budget of all scripts' memory that are in use.", int(h.budget.Used())},
 		{"station_script_memory_limit_bytes", "Bytes of the budget of all scripts' memory.", int(h.budget.Limit())},
 	} {
 		p.Gauge(g.name, g.help, float64(g.value))
 	}
-	if h.copies != nil {
-		for station, l := range h.copies.Lag() {
-			peer := string(station)
-			p.Gauge("station_replication_lag_seconds", "Age of the oldest change that a peer has not replicated.",
-				l.Time.Seconds(), "peer", peer)
-			p.Gauge("station_replication_queue_bytes", "Bytes queued for replication to a peer.", float64(l.Bytes), "peer", peer)
-			p.Counter("station_replication_catch_ups_total", "Catch-up requests from a peer that missed commits.",
-				float64(l.CatchUps), "peer", peer)
-			p.Gauge("station_replication_conflicts", "Unresolved conflicts that originated on a peer.", float64(l.Conflicts), "peer", peer)
-		}
-	}
+	h.Cluster.AddMetrics(&p)
 	health.Measure(ctx, h.plugins.Reports(ctx), h.log, &p)
 	return p.Text()
 }

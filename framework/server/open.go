@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
@@ -30,8 +31,6 @@ type Store interface {
 	kernel.Store
 	sources.Store
 	sources.Importer
-	Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error)
-	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
 	Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error)
 	Sizes(ctx context.Context, objects []id.Object) ([]int64, error)
 	Export(ctx context.Context, object id.Object) (io.ReadCloser, error)
@@ -54,9 +53,8 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		return nil, err
 	}
 	h := &Host{
-		station: c.Station, version: c.Version, store: store, log: c.Log, changes: new(changefeed.Feed), streams: newStreams(),
-		testing: make(chan struct{}, TestRuns), trying: make(chan struct{}, mostTries()),
-		member: c.member, data: c.Data, settings: c.Cluster,
+		station: c.Station, Version: c.Version, Store: store, log: c.Log, changes: new(changefeed.Feed),
+		member: c.member, data: c.Data,
 		plugins: plugins, machine: health.NewMachine(plugins.Plugins), processors: health.NewProcessors(), calls: metrics.NewCalls(), commits: metrics.NewCommits(),
 		budget: luahost.NewBudget(luahost.DefaultBudget), started: time.Now(), scheduler: scheduler.New(), endJobs: func() {},
 	}
@@ -67,7 +65,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	o := kernel.Options{
 		Station: c.Station, Store: store, Clock: hlc.NewClock(time.Now, boot.High),
 		Log: c.Log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
-		Calls: h.calls, Figures: stats.New(), Commits: h.commits, Long: h.processors.Needed, PathOf: func(object id.Object) string { return h.objects.PathOf(object) },
+		Calls: h.calls, Figures: stats.New(), Commits: h.commits, Long: h.processors.Needed, PathOf: func(object id.Object) string { return h.Sources.PathOf(object) },
 		Jobs: h.scheduler, Outgoing: h.outgoing, Changes: h.changes,
 	}
 	if h.node != nil {
@@ -75,24 +73,36 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		o.Begin = func(ctx context.Context, object id.Object) error { return h.copies.StartEpoch(ctx, object) }
 		o.Committed = func(commits []storage.Commit) { h.copies.Committed(commits) }
 	}
-	h.dispatch = kernel.New(o)
-	h.budget.OnFull(h.dispatch.Shed)
-	p := sources.Options{Dispatch: h.dispatch, Store: store, Log: c.Log, Limits: luahost.DefaultLimits(), Settings: c.Settings, Folder: scripts}
+	h.Kernel = kernel.New(o)
+	h.budget.OnFull(h.Kernel.Shed)
+	p := sources.Options{Dispatch: h.Kernel, Store: store, Log: c.Log, Limits: luahost.DefaultLimits(), Settings: c.Settings, Folder: scripts}
+	p.RecordedCall = h.RecordedCall
 	p.Limits.Budget = h.budget
+	local := membership.Local{
+		Station:  c.Station,
+		Version:  c.Version,
+		Folder:   clusterFolder(c.Data),
+		Settings: c.Cluster,
+		Load:     h.load,
+		Restart:  func() { h.anew(errAnew) },
+	}
+	h.Cluster = &membership.Standalone{Local: local}
 	if h.node != nil {
 		h.copies = replication.New(replication.Options{
-			Station: c.Station, Folder: filepath.Join(clusterFolder(c.Data), "aside"), Registry: h.node.Registry, Dispatch: h.dispatch, Store: store, Peers: h.node, Log: c.Log, Changes: h.changes,
+			Station: c.Station, Folder: filepath.Join(clusterFolder(c.Data), "aside"), Registry: h.node.Registry, Dispatch: h.Kernel, Store: store, Peers: h.node, Log: c.Log, Changes: h.changes,
 			Finishing: h.scheduler.Finishing,
 		})
 		p.Registry, p.Founder, p.History = h.node.Registry, h.founds, h.node.Versions
+		p.AwaitPeers = h.node.AwaitPeers
+		h.Cluster = &membership.Member{Local: local, Node: h.node, Replicator: h.copies, MaxCallTime: h.Kernel.Limits.MaxTime}
 	}
-	h.objects = sources.New(p)
-	h.Reader = logs.New(store, h.objects)
-	if err := h.objects.Open(ctx); err != nil {
+	h.Sources = sources.New(p)
+	h.Reader = logs.New(store, h.Sources)
+	if err := h.Sources.Open(ctx); err != nil {
 		h.Close()
 		return nil, err
 	}
-	h.unwatch = h.objects.Watch(ctx)
+	h.unwatch = h.Sources.Watch(ctx)
 	if h.copies != nil {
 		h.copy(ctx)
 	}
@@ -106,7 +116,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 func (h *Host) act(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	done := make(chan struct{})
-	o := scheduler.Options{Dispatch: h.dispatch, Store: h.store, Here: h.actsHere, Outgoing: h.outgoing, Log: h.log, Grace: settleTime / 2}
+	o := scheduler.Options{Dispatch: h.Kernel, Store: h.Store, Here: h.Cluster.IsHome, Outgoing: h.outgoing, Log: h.log, Grace: settleTime / 2}
 	if h.data != "" {
 		o.Notes = filepath.Join(h.data, "running-jobs")
 	}
@@ -121,12 +131,6 @@ func (h *Host) act(ctx context.Context) {
 		case <-time.After(settleTime): // what still runs is as if it had not begun, and runs at the next start
 		}
 	})
-}
-
-// actsHere reports whether this station runs the jobs of an object at this moment. One that is cut off from the others leaves
-// them to these.
-func (h *Host) actsHere(object id.Object) bool {
-	return h.node == nil || h.node.IsHome(object)
 }
 
 // copy copies the data of objects between stations until Close: what the last calls change is copied too.
@@ -163,7 +167,7 @@ func (h *Host) Close() {
 	h.copier.Wait()
 	end, cancel := context.WithTimeout(context.Background(), settleTime)
 	defer cancel()
-	if err := h.dispatch.Close(end); err != nil {
+	if err := h.Kernel.Close(end); err != nil {
 		h.log.Warn("calls were still running at the end", "error", err)
 	}
 	h.outgoing.Close()

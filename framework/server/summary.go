@@ -20,8 +20,6 @@ const (
 	longWait = time.Second
 	// An object that fails is bad if at least one in badShare of its calls does, or so many that somebody misses what they were for.
 	badShare, badErrors = 10, 10
-	// A station whose copies are so old, or older, is behind; what they lack is lost if the disks of their homes are.
-	behind, farBehind = 10 * time.Second, 5 * time.Minute
 	// maxQuoted is how many bytes of somebody else's text stand in a reason.
 	maxQuoted = 300
 )
@@ -52,12 +50,13 @@ func (h *Host) Summary(ctx context.Context) health.Summary {
 
 // look gives the Summary, and what the other stations know that have alerts.
 func (h *Host) look(ctx context.Context) (health.Summary, map[id.Station]alert.Memory) {
-	stations := []id.Station{h.station}
-	if h.node != nil {
-		stations = append(stations, h.node.Active()...)
-	}
+	stations := append([]id.Station{h.station}, h.Cluster.ActivePeers()...)
 	answers := askAll(ctx, h, stations, reasonsPath, struct{}{}, func(struct{}) told { return h.tell(ctx) })
-	reasons, memories := h.memberReasons(ctx, answers), map[id.Station]alert.Memory{}
+	reasons := h.Cluster.PeerReasons(func(station id.Station) bool {
+		_, ok := answers[station]
+		return ok
+	})
+	memories := map[id.Station]alert.Memory{}
 	for station, t := range answers {
 		reasons = append(reasons, t.Reasons...)
 		if t.Alerts != nil && station != h.station {
@@ -65,34 +64,6 @@ func (h *Host) look(ctx context.Context) (health.Summary, map[id.Station]alert.M
 		}
 	}
 	return health.Summarize(reasons), memories
-}
-
-// memberReasons names stations that do not answer, or are behind. To one that was removed nobody answers, which says nothing of the others.
-func (h *Host) memberReasons(ctx context.Context, answered map[id.Station]told) (all []health.Reason) {
-	if h.node != nil && h.node.Removed() {
-		return nil
-	}
-	for _, m := range h.Cluster(ctx).Members {
-		_, has := answered[m.Station]
-		switch {
-		case !has && !m.Drained: // else somebody has stopped it on purpose
-			all = append(all, health.Reason{
-				Kind: health.ReasonStation, Grade: health.Bad, Station: m.Station, Since: m.Heartbeat,
-				Problem: fmt.Sprintf("The station %s does not answer. Restart it, or check its log and its network. "+
-					"If it is permanently lost, see CLUSTER.md for how to replace it.", m.Station),
-			})
-		case m.Active && m.Lag >= behind:
-			r := health.Reason{
-				Kind: health.ReasonCopies, Grade: health.Warning, Station: m.Station, Weight: uint64(m.Lag.Seconds()), Since: time.Now().Add(-m.Lag),
-				Problem: fmt.Sprintf("The station %s lacks the changes of the last %s. Its network or its disk is too slow.", m.Station, health.Duration(m.Lag)),
-			}
-			if m.Lag >= farBehind {
-				r.Grade = health.Bad
-			}
-			all = append(all, r)
-		}
-	}
-	return all
 }
 
 // ownReasons gives what is not well on this station, and with the objects that run here. It waits for no object, and wakes none.
@@ -108,7 +79,7 @@ func (h *Host) ownReasons(ctx context.Context) []health.Reason {
 	all = append(all, h.scriptReasons()...)
 	for i := range all {
 		r := &all[i]
-		if r.Station = h.station; r.Kind == health.ReasonCluster && h.Cluster(ctx).Leader == "" { // no job runs, and nobody can save
+		if r.Station = h.station; r.Kind == health.ReasonCluster && !h.Cluster.HasLeader() { // no job runs, and nobody can save
 			r.Grade = health.Bad
 		}
 	}
@@ -118,7 +89,7 @@ func (h *Host) ownReasons(ctx context.Context) []health.Reason {
 // callReasons names objects whose calls fail, have failed or wait, or whose mails were refused.
 func (h *Host) callReasons() (all []health.Reason) {
 	now := time.Now()
-	for _, u := range h.dispatch.Unwell(now.Add(-longWait)) {
+	for _, u := range h.Kernel.Unwell(now.Add(-longWait)) {
 		if u.Errors.Count > 0 {
 			all = append(all, h.errorReason(now, u.Object, &u.Errors))
 		}
@@ -147,7 +118,7 @@ func (h *Host) errorReason(now time.Time, object id.Object, e *kernel.Errors) he
 	}
 	r := health.Reason{Kind: health.ReasonErrors, Grade: health.Bad, Object: object, Since: e.Failing}
 	many := "Calls or jobs"
-	if n := h.dispatch.Figures.OfVersion(stats.NewWindow(now.Add(-kernel.FailingTime), now), object, e.Version); n.Errors > 0 { // else too many objects were called to keep the figures of each
+	if n := h.Kernel.Figures.OfVersion(stats.NewWindow(now.Add(-kernel.FailingTime), now), object, e.Version); n.Errors > 0 { // else too many objects were called to keep the figures of each
 		many, r.Weight = fmt.Sprintf("%d of %d calls and jobs", n.Errors, n.Calls), n.Errors
 		if n.Errors < badErrors && n.Errors*badShare < n.Calls {
 			r.Grade = health.Warning
@@ -180,7 +151,7 @@ func (h *Host) jobReasons(ctx context.Context) (all []health.Reason) {
 
 // scriptReasons names objects and modules that do not run what their files hold.
 func (h *Host) scriptReasons() (all []health.Reason) {
-	for object, t := range h.objects.Troubles() {
+	for object, t := range h.Sources.Troubles() {
 		r := health.Reason{Kind: health.ReasonScript, Grade: health.Warning, Object: object, Since: t.Time}
 		serves := fmt.Sprintf("version %d goes on", t.Serving)
 		if t.Serving == 0 {
@@ -209,3 +180,6 @@ func (h *Host) watch(ctx context.Context, alerts []string) (end func()) {
 	}
 	return func() { stop(); tasks.Wait() }
 }
+
+// Disk says how much room there is where the data folder is.
+func (h *Host) Disk(ctx context.Context) (health.Disk, error) { return health.MeasureDisk(ctx, h.data) }

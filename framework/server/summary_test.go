@@ -34,7 +34,7 @@ function send() error("no such address") end`,
 	if r := s.Reasons[0]; r.Text() != `1 of 1 calls and jobs of shop failed in the last 15 minutes. "station logs shop --level error" says why.` || r.Object != "shop" || r.Station != "s1" || time.Since(r.Since) > time.Minute {
 		t.Errorf("the reason is %+v", r)
 	}
-	night := b.dispatch.Unwell(time.Now())[0].Errors
+	night := b.Kernel.Unwell(time.Now())[0].Errors
 	if r := b.errorReason(night.Last.Add(kernel.FailingTime), "shop", &night); r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job of shop failed ") {
 		t.Errorf("in the morning the reason is %+v", r)
 	}
@@ -51,7 +51,7 @@ function send() error("no such address") end`,
 		b.answer("news")
 	}
 	fail := func() { // the summary says that it failed
-		_, _ = b.Invoke(t.Context(), model.Call{Object: "news", Method: "GET", Query: []model.Field{{Name: "fail", Value: "1"}}, Caller: operator})
+		_, _ = b.invoke(t.Context(), model.Call{Object: "news", Method: "GET", Query: []model.Field{{Name: "fail", Value: "1"}}, Caller: operator})
 	}
 	fail()
 	summary(health.Warning, "The object news has errors.")
@@ -73,7 +73,7 @@ function send() error("no such address") end`,
 	}
 	b.restart()
 	summary(health.Bad, "A job of mail has failed permanently.")
-	if now, err := b.dispatch.Status("mail"); err != nil || now.Warm {
+	if now, err := b.Kernel.Status("mail"); err != nil || now.Warm {
 		t.Errorf("the summary has woken the object: %+v %v", now, err)
 	}
 	b.must(b.kill("mail"))
@@ -102,7 +102,7 @@ function GET() return #log.query{} end`)
 	var ended sync.WaitGroup
 	call := func(method string) {
 		ended.Go(func() {
-			_, err := b.Invoke(t.Context(), model.Call{Object: "diary", Method: method, Caller: operator, Deadline: time.Now().Add(b.dispatch.Limits.MaxTime)})
+			_, err := b.invoke(t.Context(), model.Call{Object: "diary", Method: method, Caller: operator, Deadline: time.Now().Add(b.Kernel.Limits.MaxTime)})
 			if err != nil {
 				t.Error(err)
 			}
@@ -112,7 +112,7 @@ function GET() return #log.query{} end`)
 	<-entered
 	call("GET") // waits for the entry
 	b.until("a call runs", func() bool {
-		now, err := b.dispatch.Status("diary")
+		now, err := b.Kernel.Status("diary")
 		return err == nil && now.Running && now.Queued == 0
 	})
 	call("GET")

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
@@ -22,13 +23,19 @@ import (
 // An archive of an object that uses modules begins with them, as lib/NAME.lua. What storage exports and
 // imports is the rest: storages know nothing of modules.
 
+// Limits on concurrent exports and imports. Each may hold an object's state, or its lists of versions and files, in memory.
+const (
+	MaxExports = 8
+	MaxImports = 4
+)
+
 // Exporter is the storage that objects are exported from.
 type Exporter interface {
 	Export(ctx context.Context, object id.Object) (io.ReadCloser, error)
 }
 
-// Stored says why there is nothing to export of an object. One whose script was removed still has its data. Errors: errs.NotFound.
-func (o *Manager) Stored(ctx context.Context, object id.Object) error {
+// checkStored returns errs.NotFound if an object has nothing to export. An object whose script was removed still has its data.
+func (o *Manager) checkStored(ctx context.Context, object id.Object) error {
 	_, missing := o.Look(object)
 	if missing == nil || isModule(object) {
 		return missing
@@ -40,8 +47,55 @@ func (o *Manager) Stored(ctx context.Context, object id.Object) error {
 	return err
 }
 
-// Export gives an archive of an object. Errors are those of the storage's Export.
+// Export returns a consistent archive of an object: the modules that it uses, followed by the format of package archive. A read
+// error means that the archive is incomplete. ctx need not have a deadline. The caller closes the stream.
 func (o *Manager) Export(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
+	if s, err := o.Look(object); err == nil && s.Script == nil {
+		return nil, errs.New(errs.Conflict, "module_conflict", "%q is a module: take its file %s.", object, s.Path)
+	}
+	if err := o.checkStored(ctx, object); err != nil {
+		return nil, err
+	}
+	release, err := acquire(o.exports, "exports")
+	if err != nil {
+		return nil, err
+	}
+	r, err := o.openArchive(ctx, from, object)
+	if errs.Is(err, errs.NotFound) { // its script has not been stored yet
+		err = errs.Wrap(errs.Unavailable, "sources.Export", err, "Nothing is stored of the object %q yet; its metadata says why.", object)
+	}
+	if err != nil {
+		release()
+		return nil, err
+	}
+	return &exportStream{ReadCloser: r, release: release}, nil
+}
+
+// exportStream holds an export slot until it is closed.
+type exportStream struct {
+	io.ReadCloser
+	release func()
+}
+
+func (s *exportStream) Close() error {
+	s.release()
+	return s.ReadCloser.Close()
+}
+
+// acquire takes a slot of the export or import semaphore, or returns errs.Busy. release may be called more than once.
+func acquire(slots chan struct{}, verb string) (release func(), err error) {
+	select {
+	case slots <- struct{}{}:
+		return sync.OnceFunc(func() { <-slots }), nil
+	default:
+		e := errs.New(errs.Busy, "", "The station %s %d objects now; try again later.", verb, cap(slots))
+		e.RetryAfter = time.Second
+		return nil, e
+	}
+}
+
+// openArchive joins the modules and the stored archive of the same version.
+func (o *Manager) openArchive(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
 	for {
 		uses, modules, err := o.exportModules(ctx, object)
 		if err != nil {

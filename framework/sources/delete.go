@@ -13,10 +13,22 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Delete ends an object whose newest version has the hash ifMatch, or any if that is empty. It removes the script's file
-// first: whoever finds the file missing knows from what is stored whether it has to come back. Errors are those of
-// kernel.Host's Delete.
+// Delete removes an object with its script file, state, log, versions and files. If ifMatch is not empty, it must be the hash of
+// the newest version. Calls in progress finish normally; queued calls find no object. A new object with the same ID starts empty
+// and continues the version numbers. After errs.Unknown the object may be deleted.
 func (o *Manager) Delete(ctx context.Context, object id.Object, ifMatch string) error {
+	if _, err := id.ParseObject(string(object)); err != nil {
+		return err
+	}
+	if err := o.deleteHere(ctx, object, ifMatch); err != nil {
+		return err
+	}
+	o.AwaitPeers(ctx, object, 0)
+	return nil
+}
+
+// deleteHere removes the script's file before the data. After a crash in between, storage shows whether to restore the file.
+func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch string) error {
 	if s, err := o.Look(object); err == nil && s.Script == nil {
 		return o.deleteModule(ctx, placeOf(object, s.Path), ifMatch)
 	}

@@ -1,22 +1,115 @@
 package sources
 
 import (
+	"context"
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 )
 
-// Trial is a call that is made on copies of the objects: it changes nothing.
-type Trial struct {
-	Call    model.Call   // of a repetition, and of a job, the Object and the RequestID
-	Job     string       // the name of a job of the object, which runs as if it were due; empty for Call
-	Repeats string       // the request id of one of the object's last calls, which is made again; empty for Call
-	Draft   *Publication // runs in place of the object's source: its Text and Files count; nil for that of the object
-	Replies []Reply      // that http.fetch gets instead of sending: the first one for the first request
+// DryRun is a request to run a call on copies of the objects, so that nothing changes.
+type DryRun struct {
+	Call    model.Call   // for a replay or a job, only Object and RequestID are used
+	Job     string       // name of a job to run as if it were due, instead of Call
+	Replay  string       // request ID of a recorded call to run, instead of Call
+	Draft   *Publication // if not nil, its Text and Files replace the object's source
+	Replies []Reply      // responses for http.fetch, in the order of the requests
 }
 
-// Reply is an answer to a request that a trial does not send.
+// Reply is a canned response to a request that a dry run does not send.
 type Reply struct {
 	Status int
 	Header []model.Field
 	Body   []byte
-	Error  string // why there is no answer; the other fields do not count then
+	Error  string // if set, the request fails and the other fields are ignored
+}
+
+// maxDryRuns returns the number of concurrent dry runs. Half of the CPUs stay free for real calls.
+func maxDryRuns() int { return max(1, runtime.GOMAXPROCS(0)/2) }
+
+// DryRun runs a call without changing anything. The call's own error is in the result. Errors: errs.Source for a draft that could
+// not be saved; errs.NotFound and errs.Invalid for a job that cannot run; those of Options.RecordedCall.
+func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.Tried, error) {
+	select {
+	case o.dryRuns <- struct{}{}:
+		defer func() { <-o.dryRuns }()
+	case <-ctx.Done():
+		e := errs.Wrap(errs.Busy, "sources.DryRun", ctx.Err(), "Too many dry runs are in progress; try again later.")
+		e.RetryAfter = time.Second
+		return nil, e
+	}
+	run := kernel.Trial{Call: t.Call, Job: t.Job}
+	if t.Replay != "" {
+		var err error
+		if run.Call, run.Answers, err = o.RecordedCall(t.Call.Object, t.Replay); err != nil {
+			return nil, err
+		}
+		run.Call.RequestID = t.Call.RequestID
+	}
+	runs, _ := o.Look(t.Call.Object) // the zero value for one that does not exist yet
+	if t.Draft != nil {
+		var err error
+		if runs, err = o.loadDraft(ctx, *t.Draft); err != nil {
+			return nil, err
+		}
+		run.Draft = runs.Script
+	}
+	for i := range t.Replies {
+		run.Replies = append(run.Replies, replyResponse(&t.Replies[i]))
+	}
+	tried := &model.Tried{Call: run.Call, Version: runs.Version}
+	if tried.Err = o.admitDryRun(ctx, &run, runs.Script); tried.Err == nil {
+		tried = o.Dispatch.Try(ctx, run)
+	}
+	c := tried.Call
+	if t.Job != "" {
+		if c.Job == nil { // there is none to run
+			return nil, tried.Err
+		}
+		c.Caller = id.Caller{Roles: []string{id.RoleOperator}} // only operators can try jobs
+	}
+	if tried.Err != nil {
+		tried.Err = o.CallerError(tried.Err, c)
+	}
+	if t.Replay != "" {
+		live, err := o.DeclaredBy(ctx, t.Call.Object)
+		if err != nil {
+			return nil, err
+		}
+		// A draft adds names, but cannot unmask those of the live version or of the version that failed.
+		observe.RedactDryRun(slices.Concat(live.Redact, run.Call.Redact, tried.Call.Redact), tried)
+	}
+	if t.Draft != nil {
+		tried.ErrorPage = func(values []model.Field) ([]byte, error) {
+			return o.errorPage(ctx, runs.Script, tried.Call.Caller, values)
+		}
+	}
+	return tried, nil
+}
+
+// admitDryRun is Admit for a dry run, whose script may be a draft.
+func (o *Manager) admitDryRun(ctx context.Context, t *kernel.Trial, draft *Script) error {
+	c := &t.Call
+	switch {
+	case !c.Visitor:
+		return nil
+	case t.Draft != nil:
+		return o.admitScript(ctx, draft, c.Caller, c.Object, c.Method, c.Route)
+	}
+	return o.Admit(ctx, c.Caller, c.Object, c.Method, c.Route)
+}
+
+func replyResponse(r *Reply) outgoing.Response {
+	answer := outgoing.Response{Status: r.Status, Header: map[string]string{}, Body: outgoing.Plain(string(r.Body)), Error: r.Error}
+	for _, f := range r.Header {
+		answer.Header[f.Name] = f.Value
+	}
+	return answer
 }

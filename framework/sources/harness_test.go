@@ -354,19 +354,11 @@ func (b *bench) putUnwritten(object id.Object, text string) error {
 	return b.put(object, text)
 }
 
-// rollback does what kernel.Host's Rollback does.
-func (b *bench) rollback(object id.Object, version uint64) (Published, error) {
-	if _, err := b.Look(object); err != nil {
-		return Published{}, err
-	}
-	v, err := b.Store.Version(b.t.Context(), object, version)
-	if err != nil {
-		return Published{}, err
-	}
-	return b.Rollback(b.t.Context(), Publication{Object: object, Text: v.Text})
-}
-
 // returns is a script whose GET answers a text.
 func returns(text string) string { return fmt.Sprintf("function GET() return %q end", text) }
 
 const broken = "local x = 1\nfunction GET( end"
+
+func (b *bench) rollback(object id.Object, version uint64) (Published, error) {
+	return b.Rollback(b.t.Context(), Publication{Object: object}, version)
+}

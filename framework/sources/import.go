@@ -20,10 +20,20 @@ type Importer interface {
 	Import(ctx context.Context, object id.Object, r io.Reader) (storage.ObjectInfo, error)
 }
 
-// Import makes an object of an archive and puts it into service. The object is reserved meanwhile rather
-// than locked: a client may take its time, and other objects, and modules, must not wait for it. Errors
-// are those of kernel.Host's Import.
+// Import atomically creates an object from an archive, whichever object the archive names, and adds the modules that the station
+// lacks. The object is durable and in service when Import returns. An error from r is returned unchanged, and ctx need not have a
+// deadline. After errs.Unknown the object may exist.
+//
+// The object is reserved rather than locked, so that a slow client does not block other objects and modules.
 func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r io.Reader) (Imported, error) {
+	if _, err := id.ParseObject(string(object)); err != nil {
+		return Imported{}, err
+	}
+	release, err := acquire(o.imports, "imports")
+	if err != nil {
+		return Imported{}, err
+	}
+	defer release()
 	boot, err := to.Boot(ctx)
 	if err != nil {
 		return Imported{}, err
@@ -43,6 +53,7 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 		return Imported{}, err
 	}
 	done.Added, done.Different = pathsOf(e.added), e.different
+	o.AwaitPeers(ctx, object, done.Version)
 	return done, nil
 }
 

@@ -1,9 +1,17 @@
 package sources
 
 import (
+	"context"
+	"runtime"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // Metadata is what the script of an object declares, and what the station knows.
@@ -55,3 +63,95 @@ const (
 	Pending  TroubleKind = "pending"  // it could not be stored, or its object not be read; that is tried again
 	Behind   TroubleKind = "behind"   // the file could not be replaced by the newest version
 )
+
+// Metadata returns what the script of an object or module declares, and what storage holds for it. It bypasses the object's
+// mailbox, so it also works while calls hang.
+func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Object) (Metadata, error) {
+	s, err := o.Look(object)
+	if err != nil {
+		return Metadata{}, err
+	}
+	m := Metadata{Object: object, Path: s.Path, Version: s.Version, Hash: s.Hash}
+	if s.Script != nil {
+		d, err := o.Declared(ctx, s.Script)
+		if err != nil {
+			return Metadata{}, err
+		}
+		if m.Declared, m.Methods = d.Fields, d.Methods; d.Routes != nil {
+			m.Routes = d.Routes.Patterns
+		}
+	}
+	if t := o.Trouble(s); t.Kind != "" {
+		if !caller.Has(id.RoleOperator) { // as in CallerError
+			t.Line = 0
+		}
+		m.Trouble = &t
+	}
+	if s.OutOfService() != nil {
+		return m, nil //nolint:nilerr // what is stored of it may be what is wrong
+	}
+	if err := kernel.EachVersion(ctx, o.Store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
+		return Metadata{}, err
+	}
+	log, err := o.Store.Logs(ctx, storage.LogsQuery{Object: object, Limit: MaxCounted})
+	if err != nil {
+		return Metadata{}, err
+	}
+	m.Entries, m.MoreEntries = uint64(len(log.Entries)), log.Next != ""
+	m.Keys, m.MoreKeys, err = o.keys(ctx, object)
+	return m, err
+}
+
+// keyPages is the number of state pages that Metadata reads for key names. A page of large values has about 4 MiB.
+const keyPages = 4
+
+// keys returns the first keys of an object's state, and reports whether there are more.
+func (o *Manager) keys(ctx context.Context, object id.Object) (keys []string, more bool, err error) {
+	q := storage.StateQuery{Object: object, After: jobs.Last}
+	for range keyPages {
+		q.Limit = MaxCounted - len(keys)
+		page, err := o.Store.State(ctx, q)
+		if err != nil {
+			return nil, false, err
+		}
+		for _, item := range page.Items {
+			keys = append(keys, item.Key)
+		}
+		if q.After = page.Next; page.Next == "" || len(keys) == MaxCounted {
+			break
+		}
+	}
+	return keys, q.After != "", nil
+}
+
+// Details is what a listing shows about an object in addition to its source.
+type Details struct {
+	Description string    // declared by the script; empty if the script could not be loaded in time
+	Changed     time.Time // when the running version was saved
+}
+
+// detailsTime limits how long Details spends loading scripts for their descriptions.
+const detailsTime = time.Second
+
+// Details returns the details of the listed objects, in the same order.
+func (o *Manager) Details(ctx context.Context, list []model.Source) ([]Details, error) {
+	all := make([]Details, len(list))
+	loading, cancel := context.WithTimeout(ctx, detailsTime)
+	defer cancel()
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(runtime.GOMAXPROCS(0))
+	for i := range list {
+		g.Go(func() (err error) {
+			s, gone := o.Find(list[i].Object)
+			if gone != nil || s.OutOfService() != nil {
+				return nil //nolint:nilerr // there is nothing to say of it
+			}
+			if d, late := o.Declared(loading, s.Script); late == nil {
+				all[i].Description = d.Description
+			}
+			all[i].Changed, err = o.Saved(ctx, s)
+			return err
+		})
+	}
+	return all, g.Wait()
+}

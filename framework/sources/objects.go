@@ -41,9 +41,14 @@ type Options struct {
 	Settings luahost.Settings
 	Folder   *scriptdir.Folder // of the scripts
 
+	// RecordedCall returns a failed call for a dry run to replay.
+	RecordedCall func(object id.Object, requestID string) (model.Call, luahost.Answers, error)
+
 	Registry *registry.Registry // of the cluster
 	Founder  bool               // this station has founded it
 	History  History            // of objects, as other stations have it
+	// AwaitPeers waits briefly until all stations run a version of an object. Version 0 means that the object is deleted.
+	AwaitPeers func(ctx context.Context, object id.Object, version uint64)
 }
 
 // Store is what is read of storage.
@@ -51,6 +56,8 @@ type Store interface {
 	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
 	Version(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
 	Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error)
+	Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error)
+	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
 }
 
 // Manager tracks the objects in service and the modules. It is safe for concurrent use.
@@ -67,6 +74,8 @@ type Manager struct {
 	modules modules      // guarded by linking
 	sites   sites
 
+	exports, imports, testRuns, dryRuns chan struct{} // semaphores
+
 	mu        sync.RWMutex
 	all       btree.Map[id.Object, Served] // modules too
 	troubles  map[id.Object]Trouble
@@ -74,11 +83,22 @@ type Manager struct {
 	importing map[id.Object]bool   // objects that are being made of archives
 }
 
-// New gives a station without objects.
+// New returns a Manager without objects. Call Open to load them.
 func New(o Options) *Manager {
+	if o.AwaitPeers == nil {
+		o.AwaitPeers = func(context.Context, id.Object, uint64) {}
+	}
 	return &Manager{
-		Options: o, troubles: map[id.Object]Trouble{}, unsure: map[id.Object]string{}, importing: map[id.Object]bool{},
-		modules: modules{newest: luahost.Modules{}, versions: map[id.Object]uint64{}}, sites: newSites(),
+		Options:   o,
+		modules:   modules{newest: luahost.Modules{}, versions: map[id.Object]uint64{}},
+		sites:     newSites(),
+		exports:   make(chan struct{}, MaxExports),
+		imports:   make(chan struct{}, MaxImports),
+		testRuns:  make(chan struct{}, TestRuns),
+		dryRuns:   make(chan struct{}, maxDryRuns()),
+		troubles:  map[id.Object]Trouble{},
+		unsure:    map[id.Object]string{},
+		importing: map[id.Object]bool{},
 	}
 }
 
@@ -257,4 +277,10 @@ var seed = maphash.MakeSeed()
 
 func (l *locks) of(object id.Object) *sync.Mutex {
 	return &l[maphash.String(seed, string(object))%uint64(len(l))]
+}
+
+// CheckInService returns the error of Find.
+func (o *Manager) CheckInService(object id.Object) error {
+	_, err := o.Find(object)
+	return err
 }

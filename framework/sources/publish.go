@@ -1,8 +1,10 @@
 package sources
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"maps"
 	"slices"
@@ -19,21 +21,33 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Publish makes a script that did not come from its file the newest version, with the texts that it embeds, serves it, and
-// brings the file up to it. Errors are those of kernel.Host's Publish.
+// Publish stores a script and its embedded files as the newest version, puts it into service and updates its file. Calls in
+// progress finish on their old version. After an error the old version keeps running; after errs.Unknown the new one may be stored.
 func (o *Manager) Publish(ctx context.Context, p Publication) (Published, error) {
+	if _, err := id.ParseObject(string(p.Object)); err != nil {
+		return Published{}, err
+	}
+	if err := luahost.CheckText("", p.Text); err != nil {
+		return Published{}, err
+	}
 	return o.save(ctx, p, o.withTexts)
 }
 
-// Rollback is Publish for the source of an older version, which has its texts.
-func (o *Manager) Rollback(ctx context.Context, p Publication) (Published, error) {
+// Rollback publishes an older version again, even if it is not valid UTF-8. It ignores p.Text and p.Files.
+func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (Published, error) {
+	v, err := o.sourceVersion(ctx, p.Object, version)
+	if err != nil {
+		return Published{}, err
+	}
+	p.Text = v.Text
+	p.Message = cmp.Or(p.Message, fmt.Sprintf("Rolled back to version %d", version))
 	return o.save(ctx, p, func(_ place, p Publication, _ storage.ObjectInfo) ([]byte, error) { return p.Text, nil })
 }
 
-// completing gives the source that a publication becomes whose object is in the caller's hands.
-type completing func(at place, p Publication, newest storage.ObjectInfo) ([]byte, error)
+// buildFunc returns the full source to store. The caller holds the object's lock.
+type buildFunc func(at place, p Publication, newest storage.ObjectInfo) ([]byte, error)
 
-func (o *Manager) save(ctx context.Context, p Publication, complete completing) (Published, error) {
+func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Published, error) {
 	for _, f := range []struct {
 		name, text string
 		limit      int
@@ -46,11 +60,15 @@ func (o *Manager) save(ctx context.Context, p Publication, complete completing) 
 	o.Folder.Expect(shared)
 	o.takeTexts(ctx, shared)
 	for began := time.Now(); ; {
-		done, err := o.publish(ctx, p, complete)
+		done, err := o.publish(ctx, p, build)
 		if errors.Is(err, errBehind) && time.Since(began) < missedTime && sleep(ctx, followPause) {
 			continue
 		}
-		if err == nil || o.Registry == nil || p.IfMatch != "" || errs.From(err).CodeOf() != registry.CodeStaleBase || ctx.Err() != nil {
+		if err == nil {
+			o.AwaitPeers(ctx, p.Object, done.Version)
+			return done, nil
+		}
+		if o.Registry == nil || p.IfMatch != "" || errs.From(err).CodeOf() != registry.CodeStaleBase || ctx.Err() != nil {
 			return done, err
 		} // else another station was faster, and this text replaces its
 	}
@@ -80,7 +98,7 @@ func (o *Manager) withTexts(at place, p Publication, newest storage.ObjectInfo) 
 	return source, nil
 }
 
-func (o *Manager) publish(ctx context.Context, p Publication, complete completing) (Published, error) {
+func (o *Manager) publish(ctx context.Context, p Publication, build buildFunc) (Published, error) {
 	defer o.lock(place{object: p.Object})()
 	if err := o.free(p.Object); err != nil {
 		return Published{}, err
@@ -97,7 +115,7 @@ func (o *Manager) publish(ctx context.Context, p Publication, complete completin
 		return Published{}, errs.New(errs.Precondition, "",
 			"The change is of another version of %q than %d, the newest: read that one and apply the change to it.", p.Object, info.Head)
 	}
-	source, err := complete(at, p, info)
+	source, err := build(at, p, info)
 	if err != nil {
 		return Published{}, err
 	}

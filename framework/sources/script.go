@@ -224,3 +224,13 @@ func description(fields []byte) string {
 	}
 	return text
 }
+
+// DeclaredBy returns the declarations of an object's script, which it loads if necessary. They are empty if the script does not
+// load or the object is not in service.
+func (o *Manager) DeclaredBy(ctx context.Context, object id.Object) (*Declared, error) {
+	s, err := o.Find(object)
+	if err != nil {
+		return &Declared{}, nil //nolint:nilerr // see above
+	}
+	return o.Declared(ctx, s.Script)
+}

@@ -1,8 +1,6 @@
 package sources
 
 import (
-	"time"
-
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -37,13 +35,4 @@ type Imported struct {
 	Different []string // modules of the station, which are not the same in the archive
 	Jobs      int      // that wait until people resume them
 	Schedules int      // the same
-}
-
-// Details are what a list shows of an object beside its source.
-type Details struct {
-	Description string    // as its script declares; empty also if it could not be loaded yet
-	Changed     time.Time // when the version was saved that runs
-	Home        id.Station
-	Queued      int  // calls that wait
-	Answers     bool // the home says how many wait
 }

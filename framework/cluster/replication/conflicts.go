@@ -12,32 +12,29 @@ import (
 )
 
 // LocalConflicts returns the unresolved conflicts that this station has stored.
-func (c *Replicator) LocalConflicts() (all []Aside) {
+func (c *Replicator) LocalConflicts() (all []Conflict) {
 	for _, b := range c.inventory().Conflicts {
 		all = append(all, b.conflict(c.Station))
 	}
 	return all
 }
 
-func (b Branch) conflict(at id.Station) Aside {
-	return Aside{ID: b.Name(), Object: b.Object, From: b.Station, At: at}
+func (b Branch) conflict(at id.Station) Conflict {
+	return Conflict{ID: b.Name(), Object: b.Object, From: b.Station, At: at}
 }
 
 // Conflicts returns the unresolved conflicts of the cluster, sorted by ID. It consults the active stations, because this one may
-// be behind. c is nil on a station that is not in a cluster.
-func (c *Replicator) Conflicts(ctx context.Context) (all []Aside) {
+// be behind.
+func (c *Replicator) Conflicts(ctx context.Context) (all []Conflict) {
 	for b, at := range c.unresolved(ctx) {
 		all = append(all, b.conflict(at))
 	}
-	slices.SortFunc(all, func(a, b Aside) int { return strings.Compare(a.ID, b.ID) })
+	slices.SortFunc(all, func(a, b Conflict) int { return strings.Compare(a.ID, b.ID) })
 	return all
 }
 
 // unresolved maps each unresolved conflict to a station that has stored it, preferably the object's home.
 func (c *Replicator) unresolved(ctx context.Context) map[Branch]id.Station {
-	if c == nil {
-		return nil
-	}
 	inventories := c.survey(ctx)
 	all := map[Branch]id.Station{}
 	for _, station := range slices.Sorted(maps.Keys(inventories)) {
@@ -61,27 +58,28 @@ func (c *Replicator) findConflict(ctx context.Context, name string) (Branch, id.
 	b, _ := parseBranch(name)
 	at := c.unresolved(ctx)[b]
 	if at == "" || b.Name() != name {
-		return Branch{}, "", noSuchConflict(name)
+		return Branch{}, "", NoSuchConflict(name)
 	}
 	return b, at, nil
 }
 
-func noSuchConflict(name string) error {
+// NoSuchConflict returns the errs.NotFound error for an unknown conflict ID.
+func NoSuchConflict(name string) error {
 	return errs.New(errs.NotFound, "no_such_conflict", "There is no conflict %q. It may have been applied or discarded already.", name)
 }
 
 // Conflict returns the changes of a conflict. Errors: errs.NotFound; errs.Corrupt.
-func (c *Replicator) Conflict(ctx context.Context, name string) (AsideChange, error) {
+func (c *Replicator) Conflict(ctx context.Context, name string) (ConflictChanges, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
-		return AsideChange{}, err
+		return ConflictChanges{}, err
 	}
 	var content Content
 	err = c.withConflict(ctx, b, at, func() (err error) {
 		content, err = c.readSaved(b, conflictFile, nil)
 		return err
 	})
-	return AsideChange{Aside: b.conflict(at), State: content.State, Files: content.Files}, err
+	return ConflictChanges{Conflict: b.conflict(at), State: content.State, Files: content.Files}, err
 }
 
 // withConflict calls use with the object's branch lock held, once this station has stored the conflict.
@@ -92,7 +90,7 @@ func (c *Replicator) withConflict(ctx context.Context, b Branch, from id.Station
 	}
 	defer unlock()
 	if c.has(b, resolvedFile) {
-		return noSuchConflict(b.Name())
+		return NoSuchConflict(b.Name())
 	}
 	if !c.has(b, conflictFile) {
 		err = c.fetchSaved(ctx, from, b, conflictFile)
@@ -105,10 +103,10 @@ func (c *Replicator) withConflict(ctx context.Context, b Branch, from id.Station
 
 // ApplyConflict has the object's home write the keys and files of a conflict over the current ones, and resolves the conflict.
 // Errors: errs.NotFound; errs.Corrupt; and those of a change of the object.
-func (c *Replicator) ApplyConflict(ctx context.Context, name string) (Aside, error) {
+func (c *Replicator) ApplyConflict(ctx context.Context, name string) (Conflict, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
-		return Aside{}, err
+		return Conflict{}, err
 	}
 	l, known := c.Registry.Ownership(b.Object)
 	switch {
@@ -145,14 +143,14 @@ func (c *Replicator) applyConflict(ctx context.Context, _ id.Station, r applyReq
 }
 
 // DiscardConflict resolves a conflict without applying it. Errors: errs.NotFound.
-func (c *Replicator) DiscardConflict(ctx context.Context, name string) (Aside, error) {
+func (c *Replicator) DiscardConflict(ctx context.Context, name string) (Conflict, error) {
 	b, at, err := c.findConflict(ctx, name)
 	if err != nil {
-		return Aside{}, err
+		return Conflict{}, err
 	}
 	err = c.resolve(ctx, b)
 	if err != nil {
-		return Aside{}, err
+		return Conflict{}, err
 	}
 	c.Log.Info("a conflict was discarded", "conflict", name, "object", b.Object)
 	c.announceResolved(ctx, b)

@@ -95,7 +95,7 @@ func (c *Replicator) survey(ctx context.Context) map[id.Station]inventory {
 
 // maintainBranches settles pending branches and syncs conflicts after each call of wakeBranches, until Run ends.
 func (c *Replicator) maintainBranches() {
-	damaged := map[Aside]bool{}
+	damaged := map[Conflict]bool{}
 	for {
 		select {
 		case <-c.ctx.Done():
@@ -124,7 +124,7 @@ func (c *Replicator) wakeBranches() {
 
 // syncConflicts copies the conflicts and tombstones that this station lacks from the active stations. It adds the files
 // that turn out to be damaged to the given set, and does not download them again.
-func (c *Replicator) syncConflicts(ctx context.Context, damaged map[Aside]bool) error {
+func (c *Replicator) syncConflicts(ctx context.Context, damaged map[Conflict]bool) error {
 	inventories := c.survey(ctx)
 	own := inventories[c.Station]
 	delete(inventories, c.Station)

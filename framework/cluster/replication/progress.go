@@ -9,7 +9,7 @@ import (
 )
 
 // SyncProgress reports how far this station has caught up with its peers since it joined or restarted.
-func (c *Replicator) SyncProgress() Copying {
+func (c *Replicator) SyncProgress() SyncProgress {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.syncProgress

@@ -108,7 +108,7 @@ type Replicator struct {
 	yieldBatches map[id.Station]*batch[uint64, map[id.Object]lineage.CommitID]
 	unreachable  map[id.Station]time.Time // when stations that are not active were asked in vain last, see ask
 	heard        map[id.Station]bool      // active stations that have told the positions of all their objects
-	syncProgress Copying
+	syncProgress SyncProgress
 
 	compared bool // all active stations have been heard since the start
 }

@@ -268,7 +268,7 @@ func TestBranchBecomesConflict(t *testing.T) {
 	}
 	for _, asked := range []*station{n.stations["s3"], home} {
 		c, err := asked.Conflict(t.Context(), all[0].ID)
-		if err != nil || c.Aside != all[0] || len(c.State) != 1 || string(c.State[0].Value) != "9" || len(c.Files) != 1 {
+		if err != nil || c.Conflict != all[0] || len(c.State) != 1 || string(c.State[0].Value) != "9" || len(c.Files) != 1 {
 			t.Errorf("%s has set aside %+v, %v", asked.name, c, err)
 		}
 	}

@@ -5,29 +5,28 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Aside names changes of an object that only one station had, and that could not be joined with what the object's home
-// had changed meanwhile.
-type Aside struct {
-	ID     string // in the object's log too
+// Conflict identifies changes to an object that only one station had, and that could not be merged with the changes that the
+// object's home made in the meantime.
+type Conflict struct {
+	ID     string // also appears in the object's log
 	Object id.Object
-	From   id.Station // that had made them
+	From   id.Station // made the changes
 	At     id.Station // one of the stations that store the conflict, preferably the object's home
 }
 
-// AsideChange is an Aside with what was changed. The log entries are in the object's log already.
-type AsideChange struct {
-	Aside
+// ConflictChanges is a Conflict with its changes. Its log entries are already in the object's log.
+type ConflictChanges struct {
+	Conflict
 	State []storage.StateChange
 	Files []storage.FileChange
 }
 
-// Copying says how far a station is that copies what the others had when it joined, or was
-// started again.
-type Copying struct {
-	Done    bool  // it has all
-	Objects int   // that have changed on the others
-	Copied  int   // of these
-	Bytes   int64 // so far
+// SyncProgress reports how far a station has caught up with its peers since it joined or restarted.
+type SyncProgress struct {
+	Done    bool
+	Objects int   // changed on the peers
+	Copied  int   // number of Objects copied so far
+	Bytes   int64 // copied so far
 
-	Waits []id.Station // have not said yet what has changed on them
+	Waits []id.Station // peers that have not reported their changes yet
 }

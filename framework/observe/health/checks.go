@@ -29,6 +29,16 @@ const (
 	CheckCopies   = "replication" // the station has caught up with its peers since it started
 )
 
+// Check returns the check with the given name, or nil if there is none.
+func (h Health) Check(name string) *Check {
+	for i := range h.Checks {
+		if h.Checks[i].Name == name {
+			return &h.Checks[i]
+		}
+	}
+	return nil
+}
+
 // Ready gives nil where the station answers calls, else errs.Unavailable (not_ready) that says
 // what is missing.
 func (h Health) Ready() error {

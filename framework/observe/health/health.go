@@ -33,7 +33,7 @@ func Of(list []pluginhost.Status, registry plugin.Health) Health {
 		{Name: CheckRegistry, Minor: true}, // or a load balancer would drop all stations when their leader dies
 	}}
 	if !registry.OK {
-		health.Checks[2].Problem = Ended(registry.Problem)
+		health.Check(CheckRegistry).Problem = Ended(registry.Problem)
 	}
 	return health
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/server"
+	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -178,7 +178,7 @@ func TestReferenceLimits(t *testing.T) {
 		"request_limit": size(l.Request), "call_depth": stationtest.FormatCount(d.Depth),
 		"state_limit": size(d.State), "busy": stationtest.FormatCount(d.Waiting), "source_too_large": size(luahost.MaxSource),
 		"the load": seconds(luahost.LoadTime), "station_memory": size(luahost.DefaultBudget),
-		"test_limit": stationtest.FormatCount(luahost.MaxTests), "not_run": seconds(server.TestTime),
+		"test_limit": stationtest.FormatCount(luahost.MaxTests), "not_run": seconds(sources.TestTime),
 	}
 	for _, tab := range tables(t, "LUA.md") {
 		if len(tab.head) != 3 || tab.head[1] != "limit" {
@@ -208,8 +208,8 @@ func TestReferenceHTTPLimits(t *testing.T) {
 	want := map[string]string{
 		"a call, waiting included": seconds(d.Time), "body of a script's answer": size(luahost.DefaultLimits().Response),
 		"calls that wait for one object, with commits that are not durable yet": stationtest.FormatCount(d.Waiting),
-		"tests of a script, waiting included":                                   seconds(server.TestTime), "scripts whose tests run at the same time": stationtest.FormatCount(server.TestRuns),
-		"exports at once": stationtest.FormatCount(server.MaxExports), "imports at once": stationtest.FormatCount(server.MaxImports),
+		"tests of a script, waiting included":                                   seconds(sources.TestTime), "scripts whose tests run at the same time": stationtest.FormatCount(sources.TestRuns),
+		"exports at once": stationtest.FormatCount(sources.MaxExports), "imports at once": stationtest.FormatCount(sources.MaxImports),
 	}
 	for _, tab := range tables(t, "HTTP.md") {
 		for _, row := range tab.rows {

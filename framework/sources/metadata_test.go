@@ -1,4 +1,4 @@
-package server
+package sources
 
 import (
 	"encoding/json"
@@ -11,13 +11,13 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-func (b *bench) metadata(object id.Object) sources.Metadata {
+func (b *bench) metadata(object id.Object) Metadata {
 	b.t.Helper()
 	m, err := b.Metadata(b.t.Context(), operator, object)
 	b.must(err)
@@ -32,7 +32,7 @@ func TestMetadata(t *testing.T) {
 	function GET() state.set("k", 1) log.info("one") end`
 	b := newBench(t, "sub/notes.lua", text)
 	b.expect("sub_notes", "")
-	want := sources.Metadata{
+	want := Metadata{
 		Object: "sub_notes", Path: "sub/notes.lua", Version: 1, Hash: storage.Hash([]byte(text)),
 		Declared: []byte(`{"actions":["clear"],"author":"ada","name":"Notes","nested":{"x":{"y":null}},"tags":["a","b"],"version":"1.5"}`),
 		Methods:  []string{"GET", "HEAD", "POST", "OPTIONS"}, Versions: 1, Keys: []string{"k"},
@@ -49,7 +49,7 @@ func TestMetadata(t *testing.T) {
 	}
 	b.save("plain.lua", returns("plain"))
 	b.expect("plain", "plain")
-	b.until("it is listed", func() bool { _, err := b.objects.Find("plain"); return err == nil }) // it answers before that
+	b.until("it is listed", func() bool { _, err := b.Find("plain"); return err == nil }) // it answers before that
 	if got := b.metadata("plain"); got.Declared != nil || got.Trouble != nil || got.Keys != nil {
 		t.Errorf("a script that declares nothing: %+v", got)
 	}
@@ -62,16 +62,16 @@ func TestMetadataIsBounded(t *testing.T) {
 	for i = 1, 100 do object["f" .. i] = string.rep("x", 1000) end
 	function GET() for i = 1, 250 do state.set("k" .. #state.keys() .. "-" .. i, i) log.info("x") end return tostring(#state.keys()) end`)
 	for n := 250; n <= 1250; n += 250 {
-		r, err := b.dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", RequestID: "r"})
+		r, err := b.Dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", RequestID: "r"})
 		if err != nil || string(r.Body) != fmt.Sprint(n) {
 			t.Fatalf("%d keys: %s, %v", n, r.Body, err)
 		}
 		m := b.metadata("a")
-		if bound := min(n, sources.MaxCounted); len(m.Keys) != bound || m.Entries != uint64(bound) || m.MoreKeys != (n > bound) || m.MoreEntries != (n > bound) || !slices.IsSorted(m.Keys) {
+		if bound := min(n, MaxCounted); len(m.Keys) != bound || m.Entries != uint64(bound) || m.MoreKeys != (n > bound) || m.MoreEntries != (n > bound) || !slices.IsSorted(m.Keys) {
 			t.Errorf("of %d: %d keys, more %v; %d entries, more %v", n, len(m.Keys), m.MoreKeys, m.Entries, m.MoreEntries)
 		}
 		var fields map[string]string
-		if err := json.Unmarshal(m.Declared, &fields); err != nil || len(m.Declared) > sources.MaxDeclared || len(fields) < 60 {
+		if err := json.Unmarshal(m.Declared, &fields); err != nil || len(m.Declared) > MaxDeclared || len(fields) < 60 {
 			t.Errorf("%d bytes declare %d fields, %v", len(m.Declared), len(fields), err)
 		}
 	}
@@ -97,9 +97,9 @@ func TestMetadataCountsLives(t *testing.T) {
 // TestMetadataShowsTrouble: what is wrong with the file shows, and is gone once mended.
 func TestMetadataShowsTrouble(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"), "lib/m.lua", "return {}", "new.lua", broken)
-	shows := func(object id.Object, want *sources.Trouble) {
+	shows := func(object id.Object, want *Trouble) {
 		t.Helper()
-		var got *sources.Trouble
+		var got *Trouble
 		b.until("the trouble shows", func() bool {
 			got = b.metadata(object).Trouble
 			return (got == nil) == (want == nil) && (got == nil || got.Kind == want.Kind)
@@ -116,7 +116,7 @@ func TestMetadataShowsTrouble(t *testing.T) {
 		}
 	}
 	hash := func(text string) string { return storage.Hash([]byte(text)) }
-	refused := &sources.Trouble{Kind: sources.Refused, Hash: hash(broken), File: "new.lua", Line: 2}
+	refused := &Trouble{Kind: Refused, Hash: hash(broken), File: "new.lua", Line: 2}
 	shows("new", refused)
 	if m := b.metadata("new"); m.Version != 0 || m.Declared != nil || m.Methods != nil {
 		t.Errorf("a script that has never loaded: %+v", m)
@@ -127,24 +127,24 @@ func TestMetadataShowsTrouble(t *testing.T) {
 	}
 
 	b.save("a.lua", broken)
-	shows("a", &sources.Trouble{Kind: sources.Refused, Hash: hash(broken), File: "a.lua", Line: 2, Serving: 1})
+	shows("a", &Trouble{Kind: Refused, Hash: hash(broken), File: "a.lua", Line: 2, Serving: 1})
 	b.save("a.lua", returns("two"))
 	shows("a", nil)
 
 	b.save("a.lua", returns("edit"))
 	b.must(b.put("a", returns("three")))
-	shows("a", &sources.Trouble{Kind: sources.Conflict, Hash: hash(returns("edit")), File: "a.lua", Serving: 3})
+	shows("a", &Trouble{Kind: Conflict, Hash: hash(returns("edit")), File: "a.lua", Serving: 3})
 	b.must(os.Remove(b.path("a.lua")))
 	shows("a", nil)
 
 	b.down.Store(true)
 	b.save("a.lua", returns("four"))
-	shows("a", &sources.Trouble{Kind: sources.Pending, Hash: hash(returns("four")), File: "a.lua", Serving: 3})
+	shows("a", &Trouble{Kind: Pending, Hash: hash(returns("four")), File: "a.lua", Serving: 3})
 	b.down.Store(false)
 	shows("a", nil)
 
 	b.save("lib/m.lua", "return {")
-	shows("lib_m", &sources.Trouble{Kind: sources.Refused, Hash: hash("return {"), File: "lib/m.lua", Line: 1, Serving: 1})
+	shows("lib_m", &Trouble{Kind: Refused, Hash: hash("return {"), File: "lib/m.lua", Line: 1, Serving: 1})
 	b.save("lib/m.lua", "return 1")
 	shows("lib_m", nil)
 
@@ -152,7 +152,7 @@ func TestMetadataShowsTrouble(t *testing.T) {
 	b.must(os.Symlink("new.lua", b.path("a.lua")))
 	b.must(os.WriteFile(b.path("new.lua"), []byte(returns("four")), 0o644))
 	b.must(b.put("a", returns("five")))
-	shows("a", &sources.Trouble{Kind: sources.Behind, Hash: hash(returns("four")), File: "a.lua", Serving: 5})
+	shows("a", &Trouble{Kind: Behind, Hash: hash(returns("four")), File: "a.lua", Serving: 5})
 }
 
 // TestMetadataOfABusyObject: it waits for no call.
@@ -182,11 +182,11 @@ func TestMetadataOfABusyObject(t *testing.T) {
 func TestReadsOfModules(t *testing.T) {
 	b := newBench(t, "lib/util/m.lua", "return 1", "a.lua", "require 'util.m'\n"+returns("a"))
 	b.save("lib/util/m.lua", "return 2")
-	h := b.Host
+	h := b.Manager
 	ctx := t.Context()
 	const m = id.Object("lib_util_m")
 	b.until("the module's source is the newest", func() bool {
-		s, _, err := h.Source(ctx, m)
+		s, _, err := h.Source(m)
 		b.must(err)
 		return s.Version == 2 && string(s.Text) == "return 2" && s.Hash == storage.Hash(s.Text)
 	})
@@ -200,18 +200,18 @@ func TestReadsOfModules(t *testing.T) {
 	if diff, err := h.Diff(ctx, m, 1, 0); err != nil || !strings.Contains(string(diff), "\n-return 1\n") || !strings.Contains(string(diff), "\n+return 2\n") {
 		t.Errorf("diff: %s, %v", diff, err)
 	}
-	if _, err := h.Logs(ctx, storage.LogsQuery{Object: m, Limit: 10}); err != nil {
+	if _, err := logs.New(h.Store, h).Logs(ctx, storage.LogsQuery{Object: m, Limit: 10}); err != nil {
 		t.Error(err)
 	}
 	if got := b.metadata(m); got.Path != "lib/util/m.lua" || got.Versions != 2 || got.Version != 2 || got.Methods != nil || got.Declared != nil {
 		t.Errorf("metadata: %+v", got)
 	}
 	for what, read := range map[string]func() error{
-		"a call":     func() error { _, err := h.Invoke(ctx, model.Call{Object: m, Method: "GET"}); return err },
-		"its state":  func() error { _, _, err := h.State(ctx, model.StateQuery{Object: m}); return err },
+		"a call":     func() error { _, err := h.Dispatch.Invoke(ctx, model.Call{Object: m, Method: "GET"}); return err },
+		"its state":  func() error { _, _, err := h.Dispatch.State(ctx, model.StateQuery{Object: m}); return err },
 		"its tests":  func() error { _, err := h.Test(ctx, m); return err },
 		"no version": func() error { _, _, err := h.Version(ctx, m, 3); return err },
-		"no module":  func() error { _, _, err := h.Source(ctx, "lib_none"); return err },
+		"no module":  func() error { _, _, err := h.Source("lib_none"); return err },
 	} {
 		if err := read(); !errs.Is(err, errs.NotFound) {
 			t.Errorf("%s: %v", what, err)
@@ -219,22 +219,22 @@ func TestReadsOfModules(t *testing.T) {
 	}
 	for what, change := range map[string]func() error{
 		"publish": func() error {
-			_, err := h.Publish(ctx, sources.Publication{Object: m, Text: []byte("return 3")})
+			_, err := h.Publish(ctx, Publication{Object: m, Text: []byte("return 3")})
 			return err
 		},
-		"rollback": func() error { _, err := h.Rollback(ctx, sources.Publication{Object: m}, 1); return err },
+		"rollback": func() error { _, err := h.Rollback(ctx, Publication{Object: m}, 1); return err },
 	} {
 		if err := change(); !errs.Is(err, errs.Conflict) {
 			t.Errorf("%s: %v", what, err)
 		}
 	}
 	b.restart()
-	if s, _, err := b.Source(ctx, m); err != nil || s.Version != 2 {
+	if s, _, err := b.Source(m); err != nil || s.Version != 2 {
 		t.Errorf("after a restart: %+v, %v", s, err)
 	}
 	b.must(os.Remove(b.path("lib/util/m.lua")))
 	b.until("a module without its file is gone", func() bool {
-		_, _, err := b.Source(ctx, m)
+		_, _, err := b.Source(m)
 		return errs.Is(err, errs.NotFound)
 	})
 }
@@ -243,7 +243,7 @@ func TestReadsOfModules(t *testing.T) {
 func TestDiff(t *testing.T) {
 	b := newBench(t, "sub/a.lua", "function GET()\n  return 'one'\nend\n")
 	b.must(b.put("sub_a", "function GET()\n  return 'two'\nend\n"))
-	h := b.Host
+	h := b.Manager
 	want := "--- sub/a.lua\tversion 1\n+++ sub/a.lua\tversion 2\n@@ -1,3 +1,3 @@\n function GET()\n-  return 'one'\n+  return 'two'\n end\n"
 	for _, newest := range []uint64{2, 0} {
 		if got, err := h.Diff(t.Context(), "sub_a", 1, newest); err != nil || string(got) != want {

@@ -1,7 +1,8 @@
-package server
+package sources
 
 import (
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -13,17 +14,17 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// declaring is a script that declares an object.access and answers a text.
-func declaring(access, text string) string {
+// withAccess is a script that declares an object.access and answers a text.
+func withAccess(access, text string) string {
 	return "object = {\n  access = " + access + " }\n" + returns(text) + "\nfunction POST() end"
 }
 
 // TestAdmit: who may call what, and what others learn.
 func TestAdmit(t *testing.T) {
 	b := newBench(t,
-		"open.lua", declaring(`"public"`, ""), "post.lua", declaring(`{ POST = "public" }`, ""), "none.lua", declaring(`{ PUT = "public" }`, ""),
+		"open.lua", withAccess(`"public"`, ""), "post.lua", withAccess(`{ POST = "public" }`, ""), "none.lua", withAccess(`{ PUT = "public" }`, ""),
 		"silent.lua", returns(""), "broken.lua", broken, "lib/m.lua", "object = { access = 'public' }")
-	h := b.Host
+	h := b.Manager
 	missing := h.Admit(t.Context(), id.Caller{}, "missing", "GET", "/")
 	if !errs.Is(missing, errs.NotFound) || !strings.Contains(missing.Error(), `object.access = "public"`) {
 		t.Errorf("an object that is not there: %v", missing)
@@ -59,12 +60,12 @@ func TestAdmit(t *testing.T) {
 // TestPublicObjectCallsOthers: access is about calls from outside.
 func TestPublicObjectCallsOthers(t *testing.T) {
 	b := newBench(t, "a.lua", "object = { access = 'public' } function GET() return (objects.call('silent', 'GET')) end", "silent.lua", "function GET(_, call) return { 'inside', tostring(call.ip), tostring(call.cookies.a) } end")
-	h, visitor := b.Host, id.Caller{}
+	h, visitor := b.Manager, id.Caller{}
 	if err := h.Admit(t.Context(), visitor, "silent", "GET", "/"); !errs.Is(err, errs.NotFound) {
 		t.Errorf("the other object is public: %v", err)
 	}
 	b.must(h.Admit(t.Context(), visitor, "a", "GET", "/"))
-	r, err := h.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Caller: visitor, IP: netip.MustParseAddr("192.0.2.1"), Header: []model.Field{{Name: "Cookie", Value: "a=1"}}})
+	r, err := h.Dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Caller: visitor, IP: netip.MustParseAddr("192.0.2.1"), Header: []model.Field{{Name: "Cookie", Value: "a=1"}}})
 	if err != nil || string(r.Body) != `["inside","nil","nil"]` {
 		t.Errorf("got %s, %v", r.Body, err)
 	}
@@ -90,10 +91,10 @@ func TestAdmitKnowsTheRoute(t *testing.T) {
 				for _, method := range []string{"GET", "HEAD", "POST", "PUT", "OPTIONS"} {
 					err := b.Admit(t.Context(), id.Caller{}, "a", method, path)
 					call := model.Call{Object: "a", Method: method, Route: path}
-					r, failed := b.Host.Invoke(t.Context(), call)
+					r, failed := b.Dispatch.Invoke(t.Context(), call)
 					for r.Status == http.StatusTemporaryRedirect { // runs nothing; what matters is where it leads
 						call.Route = r.Header[0].Value
-						r, failed = b.Host.Invoke(t.Context(), call)
+						r, failed = b.Dispatch.Invoke(t.Context(), call)
 					}
 					want := slices.Contains(public, string(r.Body)) || method == "OPTIONS" && some
 					if some = some || want; want {
@@ -120,7 +121,7 @@ func TestAdmitFollowsTheScript(t *testing.T) {
 	if admits() {
 		t.Error("an object is public that says nothing")
 	}
-	b.must(b.put("a", declaring(`"public"`, "two")))
+	b.must(b.put("a", withAccess(`"public"`, "two")))
 	if !admits() {
 		t.Error("the object is not public")
 	}
@@ -132,11 +133,34 @@ func TestAdmitFollowsTheScript(t *testing.T) {
 
 // TestAdmitCostsNothing: each call from outside comes through here.
 func TestAdmitCostsNothing(t *testing.T) {
-	b := newBench(t, "a.lua", declaring(`"public"`, "one"))
-	h := b.Host
+	b := newBench(t, "a.lua", withAccess(`"public"`, "one"))
+	h := b.Manager
 	for _, caller := range []id.Caller{operator, {}} { // so often that what the station does besides does not count
 		if n := testing.AllocsPerRun(10_000, func() { b.must(h.Admit(t.Context(), caller, "a", "GET", "/")) }); n != 0 {
 			t.Errorf("%+v: %v allocations", caller, n)
+		}
+	}
+}
+
+var operator = id.Caller{Roles: []string{id.RoleOperator}}
+
+// What is wrong in a script is for those who may see the source. A fail is for everybody, and has neither line nor traceback.
+func TestCallerError(t *testing.T) {
+	h := New(Options{Log: slog.New(slog.DiscardHandler)})
+	for _, c := range []struct {
+		kind  errs.Kind
+		roles []string
+		shown bool
+		text  string
+	}{
+		{errs.Script, []string{id.RoleOperator}, true, "broken"}, {errs.Refused, []string{id.RoleOperator}, false, "broken"},
+		{errs.Script, nil, false, "The object's script failed. Its log says why, under the request id r1."}, {errs.Refused, nil, false, "broken"},
+	} {
+		e := errs.New(c.kind, "", "broken")
+		e.Line, e.Traceback = 7, "at 7"
+		got := errs.From(h.CallerError(e, model.Call{RequestID: "r1", Caller: id.Caller{Roles: c.roles}}))
+		if (got.Line == 7 && got.Traceback == "at 7") != c.shown || got.Kind != c.kind || got.Text() != c.text {
+			t.Errorf("%v for roles %v: %+v; shown must be %v", c.kind, c.roles, got, c.shown)
 		}
 	}
 }

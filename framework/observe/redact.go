@@ -1,4 +1,4 @@
-package server
+package observe
 
 import (
 	"encoding/json"
@@ -14,9 +14,9 @@ import (
 // urlHeaders are the request headers in which browsers and proxies repeat the URL of a page, such as a login link.
 var urlHeaders = []string{"Referer", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"}
 
-// redactCall masks a recorded call. It replaces the fields of c and c.Sent without modifying what they referred to.
-func redactCall(names redact.Names, table *routes.Table, c *model.EndedCall) {
-	c.Path = redactPath(names, table, c.Method, c.Path)
+// RedactCall masks a recorded call. It replaces the fields of c and c.Sent without modifying what they referred to.
+func RedactCall(names redact.Names, table *routes.Table, c *model.EndedCall) {
+	c.Path = RedactPath(names, table, c.Method, c.Path)
 	c.Query = names.Query(c.Query)
 	sent := c.Sent
 	if sent == nil {
@@ -32,8 +32,8 @@ func redactCall(names redact.Names, table *routes.Table, c *model.EndedCall) {
 	}
 }
 
-// redactPath masks an escaped path within an object. The table is nil if the script does not load.
-func redactPath(names redact.Names, table *routes.Table, method, path string) string {
+// RedactPath masks an escaped path within an object. The table is nil if the script does not load.
+func RedactPath(names redact.Names, table *routes.Table, method, path string) string {
 	if table == nil || path == "" || path == "/" {
 		return redact.Unmatched(path)
 	}
@@ -59,16 +59,16 @@ func redactPageURL(names redact.Names, table *routes.Table, address string) stri
 		return redact.Mask
 	}
 	origin := url.URL{Scheme: u.Scheme, Host: u.Host}
-	masked := origin.String() + redactPath(names, table, "GET", u.EscapedPath())
+	masked := origin.String() + RedactPath(names, table, "GET", u.EscapedPath())
 	if u.RawQuery != "" {
 		masked += "?" + names.Query(u.RawQuery)
 	}
 	return masked
 }
 
-// redactMessage masks the headers and body of a request or response that a script built. A body that is neither JSON nor
+// RedactMessage masks the headers and body of a request or response that a script built. A body that is neither JSON nor
 // a form has no field names, and is returned unchanged.
-func redactMessage(names redact.Names, header []model.Field, body []byte) ([]model.Field, []byte) {
+func RedactMessage(names redact.Names, header []model.Field, body []byte) ([]model.Field, []byte) {
 	header = names.Fields(header)
 	contentType := ""
 	for i, f := range header {
@@ -96,13 +96,13 @@ func redactSending(names redact.Names, s *model.Sending) {
 	if s == nil {
 		return
 	}
-	header, body := redactMessage(names, s.Header, []byte(s.Body))
+	header, body := RedactMessage(names, s.Header, []byte(s.Body))
 	s.URL, s.Header, s.Body = names.URL(s.URL), header, string(body)
 }
 
-// redactTried masks the response of a dry run and everything that it would have logged, changed and sent.
-func redactTried(names redact.Names, t *model.Tried) {
-	t.Result.Header, t.Result.Body = redactMessage(names, t.Result.Header, t.Result.Body)
+// RedactDryRun masks the response of a dry run and everything that it would have logged, changed and sent.
+func RedactDryRun(names redact.Names, t *model.Tried) {
+	t.Result.Header, t.Result.Body = RedactMessage(names, t.Result.Header, t.Result.Body)
 	redactSending(names, t.Asks)
 	for i := range t.Log {
 		t.Log[i].Fields = names.JSON(t.Log[i].Fields)

@@ -1,4 +1,4 @@
-package server
+package sources
 
 import (
 	"math/rand/v2"

@@ -1,4 +1,4 @@
-package server
+package sources
 
 import (
 	"context"
@@ -6,13 +6,13 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
-	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -26,7 +26,8 @@ import (
 func TestCallsRunBesideATest(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.VMs = 1
-	memory := store{&storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}, &bench{}}
+	queued := &storagetest.Queued{Storage: storagetest.NewMemory().Open(t, plugin.Config{Station: "s1", DataDir: "d"})}
+	memory := frail{queued, new(atomic.Bool), new(lost), new(atomic.Pointer[chan struct{}])}
 	d := kernel.New(kernel.Options{
 		Station: "s1", Store: memory,
 		Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: limits,
@@ -47,11 +48,10 @@ function test_it() state.set("n", 41) log.info("began") while true do end end`),
 	if err != nil {
 		t.Fatal(err)
 	}
-	objects := sources.New(sources.Options{Dispatch: d, Store: memory, Log: slog.New(slog.DiscardHandler), Limits: l, Folder: folder})
-	if err := objects.Open(t.Context()); err != nil {
+	h := New(Options{Dispatch: d, Store: memory, Log: slog.New(slog.DiscardHandler), Limits: l, Folder: folder})
+	if err := h.Open(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	h := &Host{dispatch: d, objects: objects, testing: make(chan struct{}, TestRuns)}
 
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
@@ -59,7 +59,7 @@ function test_it() state.set("n", 41) log.info("began") while true do end end`),
 		_, err := h.Test(ctx, "a")
 		ended <- err
 	}()
-	for end := time.Now().Add(testenv.Patience); len(h.testing) == 0; time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testenv.Patience); len(h.testRuns) == 0; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
 			t.Fatal("the test does not begin")
 		}
@@ -87,16 +87,16 @@ function test_it() state.set("n", 41) log.info("began") while true do end end`),
 	case <-time.After(testenv.Patience):
 		t.Fatal("the test goes on after its caller went")
 	}
-	if len(h.testing) != 0 {
+	if len(h.testRuns) != 0 {
 		t.Error("the run still counts")
 	}
 }
 
 // Tests beyond the number that may run at once wait, and are told so in the end.
 func TestRunsOfTestsAreBounded(t *testing.T) {
-	h := newBench(t, "a.lua", returns("")).Host
+	h := newBench(t, "a.lua", returns("")).Manager
 	for range TestRuns {
-		h.testing <- struct{}{}
+		h.testRuns <- struct{}{}
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()

@@ -1,0 +1,70 @@
+package api
+
+import (
+	"context"
+	"io"
+	"sync"
+
+	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/sources"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Parts are the parts of a station that the handlers call. All fields are required.
+type Parts struct {
+	Version string // of the binary
+	Kernel  *kernel.Dispatcher
+	Sources *sources.Manager
+	Cluster membership.Cluster
+	Store   Store
+}
+
+// Store is the part of storage that the handlers use directly.
+type Store interface {
+	sources.Exporter
+	sources.Importer
+	Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error)
+	ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error)
+	WriteFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error)
+	Sizes(ctx context.Context, objects []id.Object) ([]int64, error)
+}
+
+// callObject runs a call. An error contains only what the caller may see.
+func (a *shared) callObject(ctx context.Context, c *model.Call) (model.Result, error) {
+	r, err := a.Kernel.Invoke(ctx, *c)
+	if err != nil {
+		return model.Result{}, a.Sources.CallerError(err, *c)
+	}
+	return r, nil
+}
+
+// objectDetails is what a listing shows about an object in addition to its source.
+type objectDetails struct {
+	sources.Details
+	Home    id.Station
+	Queued  int  // waiting calls
+	Answers bool // the home reported Queued
+}
+
+// details returns the details of the listed objects, in the same order.
+func (a *shared) details(ctx context.Context, list []model.Source) ([]objectDetails, error) {
+	ids := make([]id.Object, len(list))
+	for i := range list {
+		ids[i] = list[i].Object
+	}
+	var queues map[id.Object]int
+	var wg sync.WaitGroup
+	wg.Go(func() { queues = a.host.Queues(ctx, ids) })
+	declared, err := a.Sources.Details(ctx, list)
+	wg.Wait()
+
+	all := make([]objectDetails, len(list))
+	for i, object := range ids {
+		all[i] = objectDetails{Details: declared[i], Home: a.Cluster.Home(object)}
+		all[i].Queued, all[i].Answers = queues[object]
+	}
+	return all, err
+}

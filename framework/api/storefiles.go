@@ -1,0 +1,179 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"math"
+	"net/http"
+	"strings"
+
+	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// This file implements the operator's access to files, between the handlers and the kernel or storage.
+
+// listFiles returns the files of an object as of its last commit, and reports whether more follow. A limit of 0 means all.
+func (a *shared) listFiles(ctx context.Context, q storage.FilesQuery) (list []storage.File, more bool, err error) {
+	if err := a.Sources.CheckInService(q.Object); err != nil {
+		return nil, false, err
+	}
+	for limit := cmp.Or(q.Limit, math.MaxInt-1); ; q.After = list[len(list)-1].Name {
+		q.Limit = min(storage.MaxPage, limit+1-len(list)) // one more tells whether there is more
+		page, err := a.Store.Files(ctx, q)
+		if err != nil {
+			return nil, false, err
+		}
+		list = append(list, page...)
+		if len(list) > limit {
+			return list[:limit], true, nil
+		}
+		if len(page) < q.Limit {
+			return list, false, nil
+		}
+	}
+}
+
+// statFile returns the description of one file.
+func (a *shared) statFile(ctx context.Context, object id.Object, name string) (storage.File, error) {
+	err := a.Sources.CheckInService(object)
+	if err == nil {
+		err = storage.CheckFileName(name)
+	}
+	if err != nil {
+		return storage.File{}, err
+	}
+	list, err := a.Store.Files(ctx, storage.FilesQuery{Object: object, Prefix: name, Limit: 1}) // the first with a prefix is the prefix itself
+	switch {
+	case err != nil:
+		return storage.File{}, err
+	case len(list) == 0 || list[0].Name != name:
+		return storage.File{}, errs.New(errs.NotFound, "no_such_file", "There is no file %q.", name)
+	}
+	return list[0], nil
+}
+
+// openFile returns the content of a file from an offset. It fails if the file no longer has the given hash. ctx need not have a
+// deadline.
+func (a *shared) openFile(ctx context.Context, object id.Object, name, hash string, from int64) (io.ReadCloser, error) {
+	if err := a.Sources.CheckInService(object); err != nil {
+		return nil, err
+	}
+	f, r, err := a.Store.ReadFile(ctx, object, name, from)
+	if err == nil && f.Hash != hash {
+		_ = r.Close() // nothing was read
+		err = errs.New(errs.NotFound, "", "The file %q has another content.", name)
+	}
+	if errs.Is(err, errs.NotFound) {
+		e := errs.New(errs.Unavailable, "file_changed", "The file %q was replaced or deleted meanwhile; try again.", name)
+		e.Op, e.Err = "api.ReadFile", err
+		err = e
+	}
+	if err != nil {
+		return nil, err
+	}
+	return r, nil
+}
+
+// storeFile stores the content of r as a file, in a commit of its own. It does not read r if the object would refuse the file.
+// An error from r is returned unchanged. ctx need not have a deadline. After errs.Unknown the file may be stored.
+func (a *shared) storeFile(ctx context.Context, f model.FileChange, r io.Reader) (stored storage.File, isNew bool, err error) {
+	if err := storage.CheckFileName(f.Name); err != nil {
+		return storage.File{}, false, err
+	}
+	if err := storage.CheckMediaType(f.Type); err != nil {
+		return storage.File{}, false, err
+	}
+	incarnation, err := a.Kernel.TakesFile(ctx, f)
+	if err != nil {
+		return storage.File{}, false, err
+	}
+	u, err := a.stageFile(ctx, f.Object, r)
+	if err != nil {
+		return storage.File{}, false, err
+	}
+	return a.Kernel.PutFile(ctx, f, incarnation, u)
+}
+
+// removeFile deletes a file, in a commit of its own.
+func (a *shared) removeFile(ctx context.Context, d model.FileChange) error {
+	if err := storage.CheckFileName(d.Name); err != nil {
+		return err
+	}
+	return a.Kernel.DeleteFile(ctx, d)
+}
+
+// stageFile stores an upload for a later commit. The object need not exist yet. Errors include errs.TooLarge.
+func (a *shared) stageFile(ctx context.Context, object id.Object, r io.Reader) (storage.Upload, error) {
+	u, err := a.Store.WriteFile(ctx, object, http.MaxBytesReader(nil, io.NopCloser(r), a.Kernel.Limits.File))
+	if _, large := errors.AsType[*http.MaxBytesError](err); large {
+		err = errs.New(errs.TooLarge, "file_too_large", "A file may have %d bytes at most.", a.Kernel.Limits.File)
+	}
+	return u, err
+}
+
+// storeFolder stores the files of a folder in one commit. next returns each file with its name relative to the folder, then
+// io.EOF; its other errors are returned unchanged. Old files stay until a later upload, for clients that still have a page open.
+func (a *shared) storeFolder(ctx context.Context, f model.FolderChange, next nextFile) (stored, deleted int, err error) {
+	if folder, ok := strings.CutSuffix(f.Folder, "/"); !ok || storage.CheckFileName(folder) != nil {
+		return 0, 0, errs.New(errs.Invalid, "bad_file_name", "%q is no folder for files; write it like app/, with a slash at its end.",
+			textutil.Clip(f.Folder, storage.MaxFileName))
+	}
+	incarnation, err := a.Kernel.TakesFolder(ctx, f)
+	if err != nil {
+		return 0, 0, err
+	}
+	files, err := a.stageFolder(ctx, f, next)
+	if err == nil && len(files) == 0 {
+		err = errs.New(errs.Invalid, "bad_archive", "No file came for the folder %q; nothing was changed.", f.Folder)
+	}
+	if err != nil {
+		a.Kernel.DropFiles(f.Object, files)
+		return 0, 0, err
+	}
+	deleted, err = a.Kernel.PutFolder(ctx, f, incarnation, files)
+	return len(files), deleted, err
+}
+
+// stageFolder stages the files of a folder. After an error it also returns those already staged, for the caller to drop.
+func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nextFile) (files []storage.FileChange, err error) {
+	limits, size, names := &a.Kernel.Limits, int64(0), map[string]bool{}
+	for {
+		name, r, err := next()
+		if err == io.EOF { //nolint:errorlint // one that is wrapped is no end
+			return files, nil
+		}
+		if err != nil {
+			return files, err
+		}
+		name = f.Folder + name
+		if err := storage.CheckFileName(name); err != nil {
+			return files, err
+		}
+		if names[name] {
+			return files, errs.New(errs.Invalid, "bad_archive", "The file %q comes twice.", name)
+		}
+		names[name] = true
+		if len(names) > limits.FileCount {
+			return files, errs.New(errs.TooLarge, "file_count_limit", "An object may have %d files.", limits.FileCount)
+		}
+		u, err := a.stageFile(ctx, f.Object, r)
+		if err != nil {
+			return files, err
+		}
+		media := cmp.Or(storage.MediaType(name), "application/octet-stream")
+		files = append(files, storage.FileChange{Upload: u.ID, File: storage.File{Name: name, Type: media, Size: u.Size, Hash: u.Hash}})
+		size += u.Size
+		if size > limits.Files {
+			return files, errs.New(errs.TooLarge, "files_limit", "The files of an object may have %d bytes together.", limits.Files)
+		}
+	}
+}
+
+// nextFile iterates over the files of an uploaded folder.
+type nextFile func() (name string, r io.Reader, err error)

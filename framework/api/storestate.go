@@ -1,0 +1,48 @@
+package api
+
+import (
+	"context"
+	"unicode/utf8"
+
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// storeValue sets a state key in a commit of its own, and returns the hash of the stored value. After errs.Unknown the value may
+// be stored.
+func (a *shared) storeValue(ctx context.Context, s model.StateChange) (hash string, err error) {
+	served, err := a.Sources.Find(s.Object)
+	if err != nil {
+		return "", err
+	}
+	limits := served.Script.Limits
+	if err := checkKey(s.Key, limits.Key); err != nil {
+		return "", err
+	}
+	if s.Value, err = luahost.StateValue(s.Value, limits); err != nil {
+		return "", err
+	}
+	return storage.Hash(s.Value), a.Kernel.SetState(ctx, s)
+}
+
+// removeValue deletes a state key, in a commit of its own.
+func (a *shared) removeValue(ctx context.Context, d model.StateChange) error {
+	if err := checkKey(d.Key, storage.MaxKey); err != nil {
+		return err
+	}
+	return a.Kernel.DeleteState(ctx, d)
+}
+
+// checkKey returns an error unless key is a valid state key of at most limit bytes.
+func checkKey(key string, limit int) error {
+	switch {
+	case key < jobs.End || !utf8.ValidString(key):
+		return errs.New(errs.Invalid, "bad_key", "A key of the state is UTF-8 text, not empty, and does not begin with the byte 0.")
+	case len(key) > limit:
+		return errs.New(errs.TooLarge, "key_limit", "A key of the state may have %d bytes.", limit)
+	}
+	return nil
+}

@@ -1,0 +1,125 @@
+// Package membership gives the rest of a station one interface to its cluster, whether or not it is in one. Member implements
+// the interface on top of the peer network and the replicator. Standalone implements it for a station without peers.
+package membership
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"time"
+
+	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/observe/metrics"
+	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Cluster is the cluster as one station sees it. Implementations are safe for concurrent use.
+type Cluster interface {
+	// Info returns the leader and the state of every station.
+	Info(ctx context.Context) cluster.Info
+	// HasLeader reports whether the cluster can make decisions. A standalone station is its own leader.
+	HasLeader() bool
+	// Stations returns the IDs of all stations, including this one.
+	Stations() []id.Station
+	// ActivePeers returns the IDs of the other stations that send heartbeats.
+	ActivePeers() []id.Station
+	// Request sends a JSON request to a handler on another station and decodes the response.
+	Request(ctx context.Context, to id.Station, path string, request, response any) error
+	// ForwardHTTP lets another station respond to a client's request. After an error, nothing was written to w. Errors:
+	// errs.NotFound for an unknown station; errs.Unavailable if the request did not start; errs.Unknown if it may have.
+	ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error
+
+	// Home returns the station that runs an object.
+	Home(object id.Object) id.Station
+	// Elsewhere returns the home of an object, or "" if that is this station.
+	Elsewhere(object id.Object) id.Station
+	// IsHome reports whether this station runs an object right now. It is false while the station is cut off from its peers.
+	IsHome(object id.Object) bool
+	// AwaitHome waits until this station, the object's home, has all commits of the earlier homes. It waits no longer than a
+	// call would. Errors: errs.Unavailable.
+	AwaitHome(ctx context.Context, object id.Object) error
+	// Placement returns the home of an object and the lag of its replicas.
+	Placement(ctx context.Context, object id.Object) Placement
+	// Move changes the home of an object, and returns when the new home runs it.
+	Move(ctx context.Context, m Move) (Moved, error)
+	// Drain makes a station hand over its objects and accept no new ones, or undoes that. It returns immediately.
+	Drain(ctx context.Context, station id.Station, undo bool) error
+
+	// Bootstrap restarts this station as the first member of a new cluster. Empty addresses default to the settings.
+	Bootstrap(ctx context.Context, listen, advertise string) error
+	// Token returns the secret with which other stations join.
+	Token() (string, error)
+	// Remove permanently removes another station.
+	Remove(ctx context.Context, station id.Station) error
+	// Recover restarts this station as the only voter, after the other voters were lost.
+	Recover() error
+
+	// Conflicts returns the unresolved conflicts on all reachable stations, sorted by ID.
+	Conflicts(ctx context.Context) []replication.Conflict
+	// Conflict returns the changes of a conflict, without the station's reserved keys. Errors: errs.NotFound; errs.Corrupt.
+	Conflict(ctx context.Context, name string) (replication.ConflictChanges, error)
+	// ApplyConflict writes the changes of a conflict over the current data and resolves it. Errors: errs.NotFound; errs.Corrupt.
+	ApplyConflict(ctx context.Context, name string) (replication.Conflict, error)
+	// DiscardConflict resolves a conflict without applying it. Errors: errs.NotFound.
+	DiscardConflict(ctx context.Context, name string) (replication.Conflict, error)
+
+	// Health returns the readiness checks of this station, given the state of its plugins. It does no I/O.
+	Health(plugins []pluginhost.Status) health.Health
+	// PeerReasons returns the health problems of stations that lag, or that did not respond to a health request.
+	PeerReasons(responded func(id.Station) bool) []health.Reason
+	// AddMetrics adds the replication metrics to a page.
+	AddMetrics(p *metrics.Page)
+}
+
+// Local describes this station. Both implementations need all of its fields.
+type Local struct {
+	Station  id.Station
+	Version  string // of the binary
+	Folder   string // holds the station's cluster identity; it exists only on members
+	Settings cluster.Settings
+	Load     func(ctx context.Context) cluster.Report // measures the station; Member adds the replication fields
+	Restart  func()                                   // restarts the station's parts shortly, so that they load a new identity
+}
+
+// Bootstrap implements Cluster. It fails on a member, because the folder already has an identity.
+func (l *Local) Bootstrap(ctx context.Context, listen, advertise string) error {
+	s := l.Settings
+	s.Listen = cmp.Or(listen, s.Listen)
+	s.Advertise = cmp.Or(advertise, s.Advertise)
+	if _, err := cluster.Bootstrap(ctx, l.Folder, l.Station, s); err != nil {
+		return err
+	}
+	l.Restart()
+	return nil
+}
+
+// Placement describes where an object runs, and how far its replicas lag.
+type Placement struct {
+	Station  id.Station // the home
+	Since    time.Time  // zero if unknown
+	Replicas []Replica  // sorted by station; empty on a standalone station
+}
+
+// Replica is the state of an object on a station that is not its home.
+type Replica struct {
+	Station id.Station
+	Known   bool   // the station responded; otherwise Missing is meaningless
+	Missing uint64 // commits of the home that the replica does not have yet
+}
+
+// Move is a request to change the home of an object.
+type Move struct {
+	Object   id.Object
+	From     id.Station // the expected current home; empty for any
+	To       id.Station
+	CopyOnly bool // keep the home, and only wait until the replica on To has caught up
+}
+
+// Moved is the result of a Move.
+type Moved struct {
+	From id.Station // the previous home
+	Took time.Duration
+}

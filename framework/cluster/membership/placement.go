@@ -1,0 +1,85 @@
+package membership
+
+import (
+	"context"
+	"time"
+
+	"github.com/dbbasic/station/framework/model/lineage"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// pollInterval is the pause between two checks of a replica's progress.
+const pollInterval = 100 * time.Millisecond
+
+// Placement implements Cluster.
+func (m *Member) Placement(ctx context.Context, object id.Object) Placement {
+	l, _ := m.Node.Registry.Ownership(object)
+	home, at := Placement{Station: l.Home}, m.Replicator.Positions(ctx, object)
+	if l.Since > 0 {
+		home.Since = time.UnixMilli(l.Since)
+	}
+	newest, known := at[l.Home]
+	for _, s := range m.Node.Registry.Stations() {
+		if s.ID == l.Home {
+			continue
+		}
+		c := Replica{Station: s.ID}
+		if own, answers := at[s.ID]; answers && known {
+			c.Known, c.Missing = true, missing(own, newest)
+		}
+		home.Replicas = append(home.Replicas, c)
+	}
+	return home
+}
+
+// Move implements Cluster.
+func (m *Member) Move(ctx context.Context, move Move) (Moved, error) {
+	began, from := time.Now(), m.Node.Home(move.Object)
+	switch {
+	case from == "":
+		return Moved{}, errs.New(errs.NotFound, "", "There is no object %q.", move.Object)
+	case move.From != "" && move.From != from:
+		return Moved{}, errs.New(errs.Conflict, "home_mismatch",
+			"The object %q runs on the station %q, not on %q.", move.Object, from, move.From)
+	}
+	var err error
+	if move.CopyOnly {
+		err = m.awaitReplica(ctx, move.Object, move.To)
+	} else {
+		err = m.Node.Move(ctx, move.Object, move.To)
+	}
+	return Moved{From: from, Took: time.Since(began)}, err
+}
+
+// awaitReplica waits until a station has all commits that the object's home has now.
+func (m *Member) awaitReplica(ctx context.Context, object id.Object, station id.Station) error {
+	if _, known := m.Node.Registry.Station(station); !known {
+		return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", station)
+	}
+	for first := (lineage.CommitID{}); ; {
+		l, _ := m.Node.Registry.Ownership(object)
+		at := m.Replicator.Positions(ctx, object)
+		if first.Position == 0 {
+			first = at[l.Home]
+		}
+		if own, known := at[station]; known && first.Position > 0 && missing(own, first) == 0 {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return errs.New(errs.Unavailable, "replica_behind",
+				"Station %q has not fully replicated the object %q yet; \"station status %[2]s\" shows its progress.", station, object)
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// missing returns the minimum number of commits that a replica at own lacks, if the home is at the commit at.
+func missing(own, at lineage.CommitID) uint64 {
+	n := at.Position.Number() - min(at.Position.Number(), own.Position.Number())
+	if own.Session != at.Session {
+		n = max(n, 1)
+	}
+	return n
+}

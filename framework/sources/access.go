@@ -1,0 +1,155 @@
+package sources
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"slices"
+	"strings"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/luahost/routes"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Admit checks whether a request from outside may reach an object, before its body is read. route is as in model.Call.
+// Operators may call everything; other callers may call what the script declares in `object.access`. A missing object and a
+// private one produce the same error, so visitors cannot discover which objects exist.
+func (o *Manager) Admit(ctx context.Context, caller id.Caller, object id.Object, method, route string) error {
+	if caller.Has(id.RoleOperator) {
+		return nil
+	}
+	s, err := o.Find(object)
+	if err != nil {
+		return model.NotPublic(route)
+	}
+	if s.OutOfService() != nil { // its script, which may make it public, cannot be read
+		return errs.New(errs.Unavailable, "out_of_service", "The object %q is out of service.", object)
+	}
+	return o.admitScript(ctx, s.Script, caller, object, method, route)
+}
+
+// admitScript checks a caller who is not an operator against the `object.access` of a script.
+func (o *Manager) admitScript(ctx context.Context, script *Script, caller id.Caller, object id.Object, method, route string) error {
+	d, err := o.Declared(ctx, script)
+	switch {
+	case err != nil:
+		return o.CallerError(err, model.Call{Object: object, Method: method, Caller: caller})
+	case d.Late:
+		return errs.New(errs.Busy, "", "The station is busy; try again.")
+	}
+	public, route := d.Public, cmp.Or(route, "/")
+	if route != "/" && d.Routes != nil {
+		if d.Routes.Allows(method, route, d.Access) {
+			return nil
+		}
+		public = d.Routes.Methods(route, d.Access)
+	}
+	switch {
+	case slices.Contains(public, method):
+		return nil
+	case len(public) == 0:
+		return model.NotPublic(route)
+	}
+	e := errs.New(errs.MethodNotAllowed, "", "This object may be called with %s only.", strings.Join(public, ", "))
+	e.Allow = slices.Clone(public)
+	return e
+}
+
+// Readers returns the origins that `object.cors` allows to read the object's responses. A private object has none, so that
+// its existence stays hidden.
+func (o *Manager) Readers(ctx context.Context, object id.Object) ([]string, error) {
+	s, err := o.Find(object)
+	if err != nil || !s.Shares {
+		return nil, nil //nolint:nilerr // an object that is not there has none either
+	}
+	d, err := o.Declared(ctx, s.Script)
+	if err != nil || !d.Access.Some() {
+		return nil, err
+	}
+	return d.Readers, nil
+}
+
+// ErrorPage renders the `object.error_page` template. It returns nil if there is none, or if the caller may call nothing of
+// the object.
+func (o *Manager) ErrorPage(ctx context.Context, caller id.Caller, object id.Object, values []model.Field) ([]byte, error) {
+	s, err := o.Find(object)
+	if err != nil {
+		return nil, nil //nolint:nilerr // an object that is not there has none either
+	}
+	return o.errorPage(ctx, s.Script, caller, values)
+}
+
+func (o *Manager) errorPage(ctx context.Context, script *Script, caller id.Caller, values []model.Field) ([]byte, error) {
+	d, err := o.Declared(ctx, script)
+	if err != nil || d.ErrorPage == "" || !d.Access.Some() && !caller.Has(id.RoleOperator) {
+		return nil, err
+	}
+	return luahost.FillErrorPage(d.ErrorPage, values, script.Limits)
+}
+
+// CallerError logs the error of a call and returns the part of it that the caller may see. Only operators see script errors in
+// detail. An error raised with fail reaches every caller, without line and traceback.
+func (o *Manager) CallerError(err error, c model.Call) error {
+	e := *errs.From(err)
+	level := slog.LevelDebug // what the caller did, or what the supervisor says once for all calls
+	if kernel.Grave(&e) {
+		level = slog.LevelWarn
+	}
+	if model.QuotesPath(&e) {
+		err = errors.New(e.CodeOf())
+	}
+	o.Log.Log(context.Background(), level, "call failed", "object", c.Object, "method", c.Method, "request_id", c.RequestID, "code", e.CodeOf(), "error", err)
+	if !c.Caller.Has(id.RoleOperator) || e.Kind == errs.Refused {
+		e.Line, e.Traceback = 0, ""
+	}
+	if !c.Caller.Has(id.RoleOperator) && (e.Kind == errs.Script || e.Kind == errs.Source) {
+		e.Message = "The object's script failed. Its log says why, under the request id " + c.RequestID + "."
+	}
+	return &e
+}
+
+// CheckHandler returns an error unless the object has a handler for the method and route. The API calls it before it accepts uploads.
+func (o *Manager) CheckHandler(ctx context.Context, object id.Object, method, route string) error {
+	s, err := o.Find(object)
+	if err == nil {
+		err = s.OutOfService()
+	}
+	if err != nil {
+		return err
+	}
+	d, err := o.Declared(ctx, s.Script)
+	if err == nil && d.Routes == nil { // the script did not load
+		waited := o.Dispatch.Occupy(ctx, func(pass func()) {
+			var vm *luahost.VM
+			if vm, err = s.Script.Load(pass); err == nil {
+				vm.Close()
+			}
+		})
+		err = cmp.Or(waited, err)
+	}
+	if err == nil && d.Routes != nil {
+		err = checkMethod(d, method, route)
+	}
+	return err
+}
+
+// checkMethod returns an error unless a script handles the method at the route.
+func checkMethod(d *Declared, method, route string) error {
+	methods, route := d.Methods, cmp.Or(route, "/")
+	if route != "/" {
+		methods = d.Routes.Methods(route, routes.Public)
+	}
+	switch {
+	case slices.Contains(methods, method):
+		return nil
+	case len(methods) == 0:
+		return model.NoSuchPath(route)
+	}
+	return &errs.Error{Kind: errs.MethodNotAllowed, Allow: slices.Clone(methods),
+		Message: "The object does not answer " + method + "; it answers " + strings.Join(methods, ", ") + "."}
+}
