@@ -15,9 +15,9 @@ import (
 type sender string
 
 const (
-	self     sender = "self"     // the site's own page, an address that somebody typed, or a program
-	link     sender = "link"     // a page of another site, which opened this one in a tab
-	stranger sender = "stranger" // a page of another site, in any other way
+	self      sender = "self"       // the site's own page, an address that somebody typed, or a program
+	link      sender = "link"       // a page of another site, which opened this one in a tab
+	crossSite sender = "cross-site" // any other request that a page on another site triggered
 )
 
 // senderOf reads what the browser says, see https://www.w3.org/TR/fetch-metadata/. By plain HTTP from another machine it
@@ -25,7 +25,7 @@ const (
 func senderOf(r *http.Request) sender {
 	site := first(r, "Sec-Fetch-Site")
 	if isAhead(r) && site != "same-origin" {
-		return stranger
+		return crossSite
 	}
 	switch site {
 	case "same-origin", "none":
@@ -34,13 +34,13 @@ func senderOf(r *http.Request) sender {
 		if origin := first(r, "Origin"); origin == "" || isOrigin(origin, r.Host) {
 			return self
 		}
-		return stranger
+		return crossSite
 	}
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	if reads && first(r, "Sec-Fetch-Mode") == "navigate" && first(r, "Sec-Fetch-Dest") == "document" {
 		return link
 	}
-	return stranger
+	return crossSite
 }
 
 // hidesOrigin reports whether a browser did not say where a request comes from. Over plain HTTP, a site's own form looks like this
@@ -110,5 +110,5 @@ var frames = []string{"iframe", "frame", "embed", "object", "fencedframe"}
 
 // inFrame reports whether a page of another site shows the answer within itself.
 func (x *exchange) inFrame() bool {
-	return x.Sender == stranger && slices.Contains(frames, x.r.Header.Get("Sec-Fetch-Dest"))
+	return x.Sender == crossSite && slices.Contains(frames, x.r.Header.Get("Sec-Fetch-Dest"))
 }

@@ -20,14 +20,14 @@ type ballot struct {
 	state *cluster.State
 	stuck atomic.Bool // the leader decides nothing
 
-	mu     sync.Mutex
-	leader string // a seat; empty if there is none
-	seats  map[string]bool
-	deaf   map[string]bool // seats that do not hear the leader
+	mu       sync.Mutex
+	leader   string // a voter ID; empty if there is none
+	voterIDs map[string]bool
+	deaf     map[string]bool // voter IDs that do not hear the leader
 }
 
 func newBallot() *ballot {
-	return &ballot{state: cluster.NewState(), seats: map[string]bool{}, deaf: map[string]bool{}}
+	return &ballot{state: cluster.NewState(), voterIDs: map[string]bool{}, deaf: map[string]bool{}}
 }
 
 // copied gives what a station keeps that loses the others.
@@ -50,10 +50,10 @@ func (b *ballot) lead(voterID string) {
 	b.leader = voterID
 }
 
-func (b *ballot) raft() map[string]bool {
+func (b *ballot) voters() map[string]bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return maps.Clone(b.seats)
+	return maps.Clone(b.voterIDs)
 }
 
 // fake is the plugin of one station.
@@ -99,7 +99,7 @@ func (f *fake) Open(_ context.Context, o cluster.Open) error {
 	f.ballot.mu.Lock()
 	defer f.ballot.mu.Unlock()
 	if o.Found || o.Recover {
-		f.ballot.leader, f.ballot.seats = o.ID, map[string]bool{o.ID: true}
+		f.ballot.leader, f.ballot.voterIDs = o.ID, map[string]bool{o.ID: true}
 	}
 	return nil
 }
@@ -141,9 +141,9 @@ func (f *fake) Status(context.Context) (cluster.Status, error) {
 	f.ballot.mu.Lock()
 	defer f.ballot.mu.Unlock()
 	me := f.voterID()
-	_, seated := f.ballot.seats[me]
-	s := cluster.Status{Stored: f.stored(), Leader: f.ballot.leader, Leads: f.ballot.leader == me, Follows: seated && f.ballot.leader != "" && !f.ballot.deaf[me], Seats: maps.Clone(f.ballot.seats)}
-	if !seated {
+	_, isMember := f.ballot.voterIDs[me]
+	s := cluster.Status{Stored: f.stored(), Leader: f.ballot.leader, Leads: f.ballot.leader == me, Follows: isMember && f.ballot.leader != "" && !f.ballot.deaf[me], Seats: maps.Clone(f.ballot.voterIDs)}
+	if !isMember {
 		s = cluster.Status{Stored: f.stored()}
 	}
 	return s, nil
@@ -156,17 +156,17 @@ func (f *fake) Seat(_ context.Context, s cluster.Seat) error {
 		return errs.New(errs.Unavailable, cluster.NotLeader, "Another station leads.")
 	}
 	if s.Remove {
-		delete(f.ballot.seats, s.ID)
+		delete(f.ballot.voterIDs, s.ID)
 		if s.ID == f.ballot.leader {
 			f.ballot.leader = ""
-			for voterID, raft := range f.ballot.seats {
-				if raft {
+			for voterID, votes := range f.ballot.voterIDs {
+				if votes {
 					f.ballot.leader = voterID
 				}
 			}
 		}
 		return nil
 	}
-	f.ballot.seats[s.ID] = s.Votes
+	f.ballot.voterIDs[s.ID] = s.Votes
 	return nil
 }

@@ -37,9 +37,9 @@ type heartbeat struct {
 
 // heartbeat gives what this station tells another one.
 func (n *Node) heartbeat(ctx context.Context, to *peer) heartbeat {
-	raft := n.status(ctx)
+	status := n.status(ctx)
 	h := heartbeat{
-		Location: location{*n.address.Load(), n.since.Load()}, Generation: n.me.Generation, Revision: n.Registry.Revision(), Follows: raft.Follows, Leads: raft.Leads, Process: n.process,
+		Location: location{*n.address.Load(), n.since.Load()}, Generation: n.me.Generation, Revision: n.Registry.Revision(), Follows: status.Follows, Leads: status.Leads, Process: n.process,
 		Serving: n.service.Load() != nil, Leaving: n.leaving.Load(), ClockSkewed: n.clockSkewed(), Version: n.opts.Version, Report: n.report(ctx), Peers: map[id.Station]location{}, Reaches: n.Active(),
 	}
 	for name, o := range *n.peers.Load() {
@@ -49,7 +49,7 @@ func (n *Node) heartbeat(ctx context.Context, to *peer) heartbeat {
 	h.Has, h.Yields = to.has, to.yields
 	to.mu.Unlock()
 	n.sessions.mu.Lock()
-	h.Me, h.Knows = sessionRecord{n.sessions.current, n.me.VoterID, raft.Stored}, n.sessions.Peers[to.id]
+	h.Me, h.Knows = sessionRecord{n.sessions.current, n.me.VoterID, status.Stored}, n.sessions.Peers[to.id]
 	n.sessions.mu.Unlock()
 	h.Time = n.opts.now()
 	return h

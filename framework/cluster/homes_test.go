@@ -99,7 +99,7 @@ func TestReachedByOthers(t *testing.T) {
 	o := a.peer("station2")
 	a.until("what it says counts", func() bool {
 		o.mu.Lock()
-		o.lastHeartbeat.Reaches = []id.Station{"station3"} // until its next hello
+		o.lastHeartbeat.Reaches = []id.Station{"station3"} // until its next heartbeat
 		o.mu.Unlock()
 		r := a.reachable()
 		return r["station3"] && r["station2"] && r["station1"]

@@ -122,7 +122,7 @@ func TestKeys(t *testing.T) {
 		_ = conn.Close()
 	}
 	if _, err := dial(t.Context(), b.certificate, at, "votes/2/"+a.me.VoterID, nil); err == nil {
-		t.Error("a station of another generation takes part in the votes")
+		t.Error("a station of another generation takes part in Raft")
 	}
 	if _, err := dial(t.Context(), b.certificate, at, protoRPC, b.key); err == nil {
 		t.Error("a station answers for another one")
@@ -141,7 +141,7 @@ func TestKeys(t *testing.T) {
 	if _, err := dial(t.Context(), b.certificate, at, protoRPC, nil); !errors.Is(err, errRemoved) {
 		t.Errorf("a removed station that connects gets %v", err)
 	}
-	a.until("its seat is gone", func() bool { return len(a.ballot.raft()) == 1 })
+	a.until("its voter ID is gone", func() bool { return len(a.ballot.voters()) == 1 })
 	s := b.settings
 	if _, err := requestJoin(t.Context(), b.certificate, s, joinRequest{RequestedID: "station2", Format: registry.Format}); !errs.Is(err, errs.Forbidden) || errs.From(err).Code != registry.CodeRemoved {
 		t.Errorf("a removed station that joins gets %v", err)
@@ -176,7 +176,7 @@ func TestRecover(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return b.Health().OK && len(a.ballot.raft()) == 2 })
+	b.until("it takes part", func() bool { return b.Health().OK && len(a.ballot.voters()) == 2 })
 	a.Close()
 	a.ballot.lead("")
 	b.Close()
@@ -206,7 +206,7 @@ func TestRecover(t *testing.T) {
 	if a.me.VoterID == voterID || a.me.Station != "station1" || a.me.Generation != b.me.Generation {
 		t.Errorf("it is %+v now", a.me)
 	}
-	b.until("it takes part again", func() bool { return a.passes("station2") && b.passes("station1") && len(b.ballot.raft()) == 3 })
+	b.until("it takes part again", func() bool { return a.passes("station2") && b.passes("station1") && len(b.ballot.voters()) == 3 })
 }
 
 // TestRecoverBehindCache: the plugin of the station that is recovered has not heard all that the station knows from others.
@@ -217,7 +217,7 @@ func TestRecoverBehindCache(t *testing.T) {
 	}
 	a := found(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return b.Health().OK && len(a.ballot.raft()) == 2 })
+	b.until("it takes part", func() bool { return b.Health().OK && len(a.ballot.voters()) == 2 })
 	lagging := a.ballot.copied(t)
 	b.plugin.behind.Store(true)
 	if _, err := a.Registry.Publish(t.Context(), edit(0, "-- one")); err != nil {
@@ -238,7 +238,7 @@ func TestRecoverBehindCache(t *testing.T) {
 	if done, err := b.Registry.Publish(t.Context(), edit(1, "-- two")); err != nil || done.Version.Number != 2 {
 		t.Errorf("a save after the recovery gives version %d, %v", done.Version.Number, err)
 	}
-	b.until("the new station has a seat", func() bool { return len(b.ballot.raft()) >= 2 })
+	b.until("the new station has a voter ID", func() bool { return len(b.ballot.voters()) >= 2 })
 }
 
 // TestLostVoterID: a station that has lost what its plugin stored must not vote as before.
@@ -246,7 +246,7 @@ func TestLostVoterID(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return len(a.ballot.raft()) == 2 })
+	b.until("it takes part", func() bool { return len(a.ballot.voters()) == 2 })
 	b.Close()
 	voterID := b.me.VoterID
 	if err := os.RemoveAll(b.me.PluginFolder(b.folder)); err != nil {
@@ -259,10 +259,10 @@ func TestLostVoterID(t *testing.T) {
 	<-b.RestartNeeded()
 	b.Close()
 	b.start()
-	b.until("it has a new seat", func() bool {
-		raft := a.ballot.raft()
-		_, old := raft[voterID]
-		_, now := raft[b.me.VoterID]
+	b.until("it has a new voter ID", func() bool {
+		votes := a.ballot.voters()
+		_, old := votes[voterID]
+		_, now := votes[b.me.VoterID]
 		return now && !old && b.me.Station == "station2" && b.passes("station1")
 	})
 }

@@ -11,10 +11,10 @@ import (
 
 // Members gives all stations, as this one knows them.
 func (n *Node) Members() (c Info) {
-	raft, homes, taking, others := n.status(n.ctx), n.Registry.HomeCounts(), n.Registry.PendingTakeovers(), *n.peers.Load()
+	status, homes, taking, others := n.status(n.ctx), n.Registry.HomeCounts(), n.Registry.PendingTakeovers(), *n.peers.Load()
 	lags := map[id.Station]time.Duration{}
 	for _, s := range n.Registry.Stations() {
-		m := Member{Station: s.ID, Address: s.Address, Voter: raft.Seats[s.VoterID], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
+		m := Member{Station: s.ID, Address: s.Address, Voter: status.Seats[s.VoterID], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
 		var r Report
 		switch o := others[s.ID]; {
 		case s.ID == n.me.Station:
@@ -27,7 +27,7 @@ func (n *Node) Members() (c Info) {
 		for station, lag := range r.Lags { // behind what s is the home of
 			lags[station] = max(lags[station], lag)
 		}
-		if s.VoterID == raft.Leader {
+		if s.VoterID == status.Leader {
 			c.Leader = s.ID
 		}
 		c.Members = append(c.Members, m)

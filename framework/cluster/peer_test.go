@@ -37,7 +37,7 @@ func TestThreeStations(t *testing.T) {
 			t.Errorf("the token is %q, %v", token, err)
 		}
 	}
-	a.until("three vote", func() bool { v := a.ballot.raft(); return v[a.me.VoterID] && v[b.me.VoterID] && v[c.me.VoterID] })
+	a.until("three vote", func() bool { v := a.ballot.voters(); return v[a.me.VoterID] && v[b.me.VoterID] && v[c.me.VoterID] })
 	c.until("it is well", func() bool { return c.Health().OK })
 	if leader := c.Members().Leader; leader != "station1" {
 		t.Errorf("the leader is %q", leader)
@@ -83,7 +83,7 @@ func TestNewAddresses(t *testing.T) {
 		return a.passes("station2") && a.passes("station3") && b.passes("station1") && b.passes("station3") && c.passes("station1") && c.passes("station2")
 	}
 	a.until("all reach each other", together)
-	a.until("three vote", func() bool { return len(a.ballot.raft()) == 3 })
+	a.until("three vote", func() bool { return len(a.ballot.voters()) == 3 })
 	for _, m := range all {
 		m.Close()
 	}

@@ -118,7 +118,7 @@ func TestTwoMachinesMeet(t *testing.T) {
 	a.until("the first one goes on", func() bool { return a.passes("station2") })
 }
 
-// TestRestartsAtOnce: a station that was killed is taken back without delay, with its seat, however often.
+// TestRestartsAtOnce: a station that was killed is taken back without delay, with its voter ID, however often.
 func TestRestartsAtOnce(t *testing.T) {
 	t.Parallel()
 	a := found(t)
@@ -140,11 +140,11 @@ func TestRestartsAtOnce(t *testing.T) {
 	c.start() // it was away all the time
 	c.until("it votes with the others", func() bool { return c.mayVote("station2") == nil && b.mayVote("station3") == nil })
 	if b.me.VoterID != voterID || b.forgot.Load() {
-		t.Error("it has lost its seat")
+		t.Error("it has lost its voter ID")
 	}
 }
 
-// TestLostRaftLog: a station with an older folder does not vote, and gets a new seat as soon as somebody leads.
+// TestLostRaftLog: a station with an older folder does not vote, and gets a new voter ID as soon as somebody leads.
 func TestLostRaftLog(t *testing.T) {
 	t.Parallel()
 	for what, forget := range map[string]func(b *member) *member{
@@ -185,16 +185,16 @@ func TestLostRaftLog(t *testing.T) {
 			older.awaitAgain()
 			older.Close()
 			older.start()
-			older.until("it votes with a new seat", func() bool {
+			older.until("it votes with a new voter ID", func() bool {
 				return older.me.VoterID != b.me.VoterID && a.mayVote("station2") == nil && older.mayVote("station1") == nil && !older.forgot.Load()
 			})
 
 			older.kill()
-			oldest.start() // the same once more: its seat is nobody's now
+			oldest.start() // the same once more: its voter ID is nobody's now
 			oldest.awaitAgain()
 			oldest.Close()
 			oldest.start()
-			oldest.until("it votes with a third seat", func() bool {
+			oldest.until("it votes with a third voter ID", func() bool {
 				return a.mayVote("station2") == nil && oldest.mayVote("station1") == nil && !oldest.forgot.Load()
 			})
 		})
@@ -233,7 +233,7 @@ func TestGoneOnWithoutForgotten(t *testing.T) {
 		t.Error("it still has its own registry")
 	}
 	if older.forgot.Load() || older.me.VoterID != b.me.VoterID {
-		t.Error("the station that the others needed has lost its seat")
+		t.Error("the station that the others needed has lost its voter ID")
 	}
 }
 

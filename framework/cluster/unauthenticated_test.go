@@ -22,11 +22,11 @@ func TestUnauthenticatedConnections(t *testing.T) {
 	for range maxUnauthenticated {
 		stay()
 	}
-	a.until("the strangers have all places", func() bool {
+	a.until("unauthenticated connections hold all slots", func() bool {
 		stay() // each keeps its place for handshakeTimeout at most
 		return len(a.port.unauthenticated.slots) == maxUnauthenticated
 	})
-	for range 2 * maxUnauthenticated { // these are strangers too, who say something and then wait
+	for range 2 * maxUnauthenticated { // these are unauthenticated too: they send something and then wait
 		c, err := dial(t.Context(), b.certificate, at, protoJoin, nil)
 		if err != nil {
 			t.Fatal(err)

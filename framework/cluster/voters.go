@@ -20,33 +20,33 @@ const followTimeout = 10 * time.Minute
 
 // reconcileVoters makes the Raft configuration match the registry, if this station is the leader.
 func (n *Node) reconcileVoters(ctx context.Context) error {
-	raft := n.status(ctx)
-	if !raft.Leads {
+	status := n.status(ctx)
+	if !status.Leads {
 		return nil
 	}
 	stations := n.Registry.Stations()
 	for _, s := range stations {
-		if _, seated := raft.Seats[s.VoterID]; !seated {
+		if _, seated := status.Seats[s.VoterID]; !seated {
 			n.log.Info("a station takes part in the cluster", "station", s.ID, "at", s.Address)
 			if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID}); err != nil {
 				return err
 			}
 		}
 	}
-	if err := n.removeStaleVoters(ctx, raft); err != nil {
+	if err := n.removeStaleVoters(ctx, status); err != nil {
 		return err
 	}
 	if err := n.Registry.RaiseFormat(ctx); err != nil {
 		return err
 	}
-	return n.assignVotes(ctx, raft, stations)
+	return n.assignVotes(ctx, status, stations)
 }
 
 // removeStaleVoters removes the voter IDs of stations that were removed or have a new one.
-func (n *Node) removeStaleVoters(ctx context.Context, raft cluster.Status) error {
+func (n *Node) removeStaleVoters(ctx context.Context, status cluster.Status) error {
 	unused := func() (seats []string) {
 		stations := n.Registry.Stations()
-		for voterID := range raft.Seats {
+		for voterID := range status.Seats {
 			if voterID != n.me.VoterID && !slices.ContainsFunc(stations, func(s registry.Station) bool { return s.VoterID == voterID }) {
 				seats = append(seats, voterID)
 			}
@@ -69,10 +69,10 @@ func (n *Node) removeStaleVoters(ctx context.Context, raft cluster.Status) error
 
 // assignVotes has one station vote, or three. Nobody loses a vote for being silent: who removes voters by
 // a rule removes a majority one day.
-func (n *Node) assignVotes(ctx context.Context, raft cluster.Status, stations []registry.Station) error {
+func (n *Node) assignVotes(ctx context.Context, status cluster.Status, stations []registry.Station) error {
 	var voters, others []registry.Station
 	for _, s := range stations {
-		if raft.Seats[s.VoterID] {
+		if status.Seats[s.VoterID] {
 			voters = append(voters, s)
 		} else if s.VoterID != n.me.VoterID {
 			others = append(others, s)
@@ -106,8 +106,8 @@ func (n *Node) assignVotes(ctx context.Context, raft cluster.Status, stations []
 // catchUp obtains a new voter ID if the plugin hears the leader but never catches up. Raft may send snapshots forever to a station
 // with a conflicting entry (hashicorp/raft issue 697).
 func (n *Node) catchUp(ctx context.Context) {
-	raft := n.status(ctx)
-	if raft.Follows || raft.Leader == "" {
+	status := n.status(ctx)
+	if status.Follows || status.Leader == "" {
 		n.followed = n.opts.now()
 	}
 	if n.opts.now().Sub(n.followed) < followTimeout {
@@ -154,12 +154,12 @@ func (n *Node) Remove(ctx context.Context, station id.Station) error {
 
 // transferLeadership has another station lead, which asks for it.
 func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}) (struct{}, error) {
-	raft := n.status(ctx)
-	if !raft.Leads {
+	status := n.status(ctx)
+	if !status.Leads {
 		return struct{}{}, nil
 	}
 	s, _ := n.Registry.Station(to)
-	if !raft.Seats[s.VoterID] {
+	if !status.Seats[s.VoterID] {
 		if !n.follows(ctx, to) {
 			return struct{}{}, errs.New(errs.Unavailable, "", "The station %q does not follow the leader yet; try again.", to)
 		}

@@ -16,15 +16,15 @@ func TestVoters(t *testing.T) {
 	a.ballot.deaf[c.me.VoterID] = true // it answers, and does not hear the leader
 	a.ballot.mu.Unlock()
 	voters := func() (n int) {
-		for _, raft := range a.ballot.raft() {
-			if raft {
+		for _, votes := range a.ballot.voters() {
+			if votes {
 				n++
 			}
 		}
 		return n
 	}
 	a.until("all take part", func() bool {
-		return len(a.ballot.raft()) == 3 && a.sees("station2", true)() && a.sees("station3", true)()
+		return len(a.ballot.voters()) == 3 && a.sees("station2", true)() && a.sees("station3", true)()
 	})
 	for range 3 {
 		if err := a.reconcileVoters(t.Context()); err != nil || voters() != 1 {
@@ -43,7 +43,7 @@ func TestVoters(t *testing.T) {
 	if err := b.Remove(t.Context(), "station3"); err != nil {
 		t.Fatal(err)
 	}
-	a.until("one votes of two", func() bool { return voters() == 1 && len(a.ballot.raft()) == 2 })
+	a.until("one votes of two", func() bool { return voters() == 1 && len(a.ballot.voters()) == 2 })
 }
 
 // TestLeaderIsRemoved: another station leads first.
@@ -51,14 +51,14 @@ func TestLeaderIsRemoved(t *testing.T) {
 	t.Parallel()
 	a := found(t)
 	b := a.join()
-	b.until("it takes part", func() bool { return len(a.ballot.raft()) == 2 && a.passes("station2") && b.passes("station1") })
+	b.until("it takes part", func() bool { return len(a.ballot.voters()) == 2 && a.passes("station2") && b.passes("station1") })
 	if err := b.Remove(t.Context(), "station1"); err != nil {
 		t.Fatal(err)
 	}
-	b.until("it leads alone", func() bool { return b.Health().OK && len(a.ballot.raft()) == 1 && len(b.Members().Members) == 1 })
+	b.until("it leads alone", func() bool { return b.Health().OK && len(a.ballot.voters()) == 1 && len(b.Members().Members) == 1 })
 }
 
-// TestConnectionsOfPlugins: they call each other by their seats.
+// TestConnectionsOfPlugins: they call each other by their voter IDs.
 func TestConnectionsOfPlugins(t *testing.T) {
 	t.Parallel()
 	a := found(t)
@@ -86,7 +86,7 @@ func TestConnectionsOfPlugins(t *testing.T) {
 	}
 }
 
-// TestNeverCatchesUp: such a station gets a new seat.
+// TestNeverCatchesUp: such a station gets a new voter ID.
 func TestNeverCatchesUp(t *testing.T) {
 	t.Parallel()
 	a := found(t)
@@ -95,7 +95,7 @@ func TestNeverCatchesUp(t *testing.T) {
 	a.ballot.mu.Lock()
 	a.ballot.deaf[b.me.VoterID] = true
 	a.ballot.mu.Unlock()
-	b.until("it gets a new seat", func() bool {
+	b.until("it gets a new voter ID", func() bool {
 		b.skew.Add(int64(time.Hour)) // again and again: it may have seen a moment ago that it follows
 		select {
 		case <-b.RestartNeeded():

@@ -104,7 +104,7 @@ func TestDrainedStationsGetNothing(t *testing.T) {
 	}
 }
 
-// TestReplace: the new station has the id and the objects, and the old key is a stranger's.
+// TestReplace: the new station has the id and the objects, and the old key is rejected.
 func TestReplace(t *testing.T) {
 	_, r := founded(t)
 	if _, err := r.AddStation(t.Context(), registry.Station{ID: "s2", Key: []byte("b")}, ""); err != nil {
@@ -116,15 +116,15 @@ func TestReplace(t *testing.T) {
 	if _, err := r.AddStation(t.Context(), registry.Station{Key: []byte("c")}, "s7"); !errs.Is(err, errs.NotFound) {
 		t.Errorf("replacing a station that is not there gives %v", err)
 	}
-	seats := map[string]bool{}
+	voterIDs := map[string]bool{}
 	for range 2 { // the answer to the first one is lost
 		s, err := r.AddStation(t.Context(), registry.Station{Key: []byte("c")}, "s2")
 		if err != nil || s.ID != "s2" {
 			t.Fatalf("%+v, %v", s, err)
 		}
-		seats[s.VoterID] = true
+		voterIDs[s.VoterID] = true
 	}
-	if s, known, _ := r.StationByKey([]byte("c")); !known || s.ID != "s2" || len(seats) != 2 || len(r.Stations()) != 2 {
+	if s, known, _ := r.StationByKey([]byte("c")); !known || s.ID != "s2" || len(voterIDs) != 2 || len(r.Stations()) != 2 {
 		t.Errorf("the new station is %+v, and the stations are %+v", s, r.Stations())
 	}
 	if _, err := r.AddStation(t.Context(), registry.Station{Key: []byte("b")}, "s1"); !errs.Is(err, errs.Forbidden) {

@@ -59,16 +59,16 @@ func TestMoveAndStartEpoch(t *testing.T) {
 	}
 }
 
-// The next life of an object goes on with later epochs, so that no old copy looks like a new one.
+// The next incarnation of an object goes on with later epochs, so that no old copy looks like a new one.
 func TestOwnershipOfNextIncarnation(t *testing.T) {
 	a := open(t, clustertest.NewMemory(), "s1")
-	for life := range uint64(3) {
-		s, err := a.Publish(t.Context(), registry.Edit{Object: "o", Base: life, Version: version(string(rune('a' + life)))})
+	for incarnation := range uint64(3) {
+		s, err := a.Publish(t.Context(), registry.Edit{Object: "o", Base: incarnation, Version: version(string(rune('a' + incarnation)))})
 		if err != nil {
 			t.Fatal(err)
 		}
-		if l, known := a.Ownership("o"); !known || l.Epoch != life+1 || !l.IsOpen() {
-			t.Errorf("life %d: %+v", life+1, l)
+		if l, known := a.Ownership("o"); !known || l.Epoch != incarnation+1 || !l.IsOpen() {
+			t.Errorf("incarnation %d: %+v", incarnation+1, l)
 		}
 		if err := a.Delete(t.Context(), "o", s.Version.Number); err != nil {
 			t.Fatal(err)

@@ -107,7 +107,7 @@ func TestReplicaStaysUntilReplaced(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	s1 := n.stations["s1"]
 	var requests atomic.Int32
-	n.lose(func(from id.Station, path string) bool { // s1 learns that it has parted, and receives the first part only
+	n.lose(func(from id.Station, path string) bool { // s1 learns that it has diverged, and receives the first part only
 		return from == "s1" && path == replication.PartPath && requests.Add(1) > 2
 	})
 	part(n, "notes", func() {

@@ -55,14 +55,14 @@ func TestReturnAfterForgetting(t *testing.T) {
 	}
 }
 
-// A branch in which deletions were forgotten is set aside: joined it would bring their keys back.
+// A branch in which deletions were forgotten becomes a conflict: merging it would bring their keys back.
 func TestBranchThatForgot(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	part(n, "notes", func() {
 		n.stations["s1"].makeTasks("notes")
 		n.stations["s1"].endTasks("notes")
 	}, func() { n.set("notes", "others", "2") })
-	n.until("the branch is set aside", func() bool { return len(n.stations["s2"].LocalConflicts()) == 1 })
+	n.until("the branch becomes a conflict", func() bool { return len(n.stations["s2"].LocalConflicts()) == 1 })
 	if got := n.equal("notes"); !strings.Contains(got, "\nothers 2 ") || strings.Contains(got, "\nlast 1 ") {
 		t.Errorf("the copies are\n%.2000s", got)
 	}

@@ -147,7 +147,7 @@ func (n *network) join(name id.Station) *station {
 		Committed: func(c []storage.Commit) { s.Replicator.Committed(c) },
 	})
 	s.Replicator = replication.New(replication.Options{
-		Station: name, Folder: filepath.Join(n.t.TempDir(), "aside"), Registry: s.registry, Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,
+		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry, Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,
 	})
 	s.handlers = s.Handlers()
 	n.mu.Lock()

@@ -63,8 +63,8 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 	if err != nil {
 		return err
 	}
-	life := tip.Life
-	if tip.Position == 0 && tip != (kernel.Tip{Life: life}) { // an earlier attempt ended between two parts
+	incarnation := tip.Life
+	if tip.Position == 0 && tip != (kernel.Tip{Life: incarnation}) { // an earlier attempt ended between two parts
 		tip, err = kernel.Tip{}, c.reset(ctx, object)
 	}
 	staged := snapshot{replaces: tip.Place(), includes: tip.Place()}
@@ -75,7 +75,7 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 		if p, err = c.requestPart(ctx, from, object, tip); err != nil {
 			break
 		}
-		if p.Parted && p.To.Life != life {
+		if p.Parted && p.To.Life != incarnation {
 			return errOtherIncarnation(object)
 		}
 		if p.Parted {
@@ -93,7 +93,7 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 		}
 		commit := storage.Commit{Object: object, State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from}}
 		if !p.Large {
-			if p.To.Life != life {
+			if p.To.Life != incarnation {
 				return errOtherIncarnation(object)
 			}
 			commit.Position, commit.Forget, commit.Runs, commit.Due = uint64(p.To.Position), p.Forgotten, p.To.Runs, p.To.Due

@@ -215,12 +215,12 @@ func TestMergeBranch(t *testing.T) {
 			t.Errorf("%q is missing in\n%s", want, got)
 		}
 	}
-	if aside := n.stations["s2"].LocalConflicts(); len(aside) != 0 {
-		t.Errorf("set aside is %v", aside)
+	if conflicts := n.stations["s2"].LocalConflicts(); len(conflicts) != 0 {
+		t.Errorf("conflicts: %v", conflicts)
 	}
 }
 
-// A branch that parted before the object's first commit is joined like any other.
+// A branch that diverged before the object's first commit is joined like any other.
 func TestMergeBranchFromNothing(t *testing.T) {
 	n := newNetwork(t, "s1", "s2", "s3")
 	n.create("s1", "notes")
@@ -254,9 +254,9 @@ func TestBranchBecomesConflict(t *testing.T) {
 		}
 	}, func() { n.set("notes", "same", "100") })
 	home := n.stations["s2"]
-	n.until("the branch is set aside", func() bool { return len(home.LocalConflicts()) == 1 })
+	n.until("the branch becomes a conflict", func() bool { return len(home.LocalConflicts()) == 1 })
 	got := n.equal("notes")
-	if !strings.Contains(got, "same 100 ") || strings.Contains(got, "alone.txt 2") || strings.Count(got, "set aside") != 1 || !strings.Contains(got, `"entries":11`) {
+	if !strings.Contains(got, "same 100 ") || strings.Contains(got, "alone.txt 2") || strings.Count(got, "became a conflict") != 1 || !strings.Contains(got, `"entries":11`) {
 		t.Errorf("the copies are\n%s", got)
 	}
 	if l := home.Lag()["s1"]; l.Conflicts != 1 {
@@ -264,12 +264,12 @@ func TestBranchBecomesConflict(t *testing.T) {
 	}
 	all := n.stations["s3"].Conflicts(t.Context()) // any station is asked
 	if len(all) != 1 || all[0] != home.LocalConflicts()[0] {
-		t.Fatalf("set aside is %+v", all)
+		t.Fatalf("conflicts: %+v", all)
 	}
 	for _, asked := range []*station{n.stations["s3"], home} {
 		c, err := asked.Conflict(t.Context(), all[0].ID)
 		if err != nil || c.Conflict != all[0] || len(c.State) != 1 || string(c.State[0].Value) != "9" || len(c.Files) != 1 {
-			t.Errorf("%s has set aside %+v, %v", asked.name, c, err)
+			t.Errorf("%s has the conflict %+v, %v", asked.name, c, err)
 		}
 	}
 	if a, err := n.stations["s3"].ApplyConflict(t.Context(), all[0].ID); err != nil || a != all[0] {
@@ -310,12 +310,12 @@ func TestBranchOfPassingHome(t *testing.T) {
 		files, err := filepath.Glob(filepath.Join(s1.Folder, "*.open"))
 		return err == nil && len(files) > 0
 	}
-	var parted atomic.Bool
-	n.lose(func(from id.Station, path string) bool { // so it hears that it has parted, and cannot begin
+	var diverged atomic.Bool
+	n.lose(func(from id.Station, path string) bool { // so it hears that it has diverged, and cannot begin
 		if from != "s1" || path != replication.PartPath || !saved() {
 			return false
 		}
-		parted.Store(true)
+		diverged.Store(true)
 		return true
 	})
 	part(n, "notes", func() {
@@ -328,7 +328,7 @@ func TestBranchOfPassingHome(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	n.until("s1 has given up its branch", parted.Load)
+	n.until("s1 has given up its branch", diverged.Load)
 	n.move("s3", "notes")
 	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s3"].print("notes"), "were joined") })
 	n.lose(nil)

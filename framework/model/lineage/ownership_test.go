@@ -55,7 +55,7 @@ func TestCommonAncestor(t *testing.T) {
 	}
 	from := home.CommonAncestor(second)
 	if from.Stamp != 100 || from.Entry != "e10" || from.Head().Session != 2 || !home.Contains(from.Head()) || !second.Contains(from.Head()) {
-		t.Errorf("they parted at %+v", from)
+		t.Errorf("they diverged at %+v", from)
 	}
 	if own := second.SessionsSince(from); len(own) != 1 || own[0].ID != 2 {
 		t.Errorf("the branch was made by %+v", own)

@@ -164,7 +164,7 @@ func (j *judge) checkConflicts(w *world, final content) {
 		if !slices.Equal(stored[s.name], stored[w.stations[0].name]) {
 			j.fail("the stations store different conflicts: %v", stored)
 		}
-		pending, _ := filepath.Glob(filepath.Join(s.aside(), "*.open")) // the pattern is valid
+		pending, _ := filepath.Glob(filepath.Join(s.conflictDir(), "*.open")) // the pattern is valid
 		if len(pending) > 0 {
 			j.fail("%s never settles %s", s.name, filepath.Base(pending[0]))
 		}

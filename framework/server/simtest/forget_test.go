@@ -57,7 +57,7 @@ func (s *station) back(b backup) {
 
 // put has the station's folder hold the files of a backup.
 func (s *station) put(b backup) {
-	err := errors.Join(os.RemoveAll(s.aside()), os.MkdirAll(s.aside(), 0o700))
+	err := errors.Join(os.RemoveAll(s.conflictDir()), os.MkdirAll(s.conflictDir(), 0o700))
 	for name, content := range b.files {
 		err = errors.Join(err, os.WriteFile(s.folder+name, content, 0o600))
 	}

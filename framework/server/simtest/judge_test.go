@@ -217,9 +217,9 @@ func (j *judge) joined(home *station, at lineage.CommitID, c *storage.Commit) {
 			j.fail("the log names the branch %s, which nobody has made", r.Branch)
 			return
 		}
-		parted := j.common(r.position(), j.commits[at].before)
-		for key := range j.changed(j.recorded(r.position(), at, parted), r.position()) {
-			own := j.value(parted, key) != j.value(j.commits[at].before, key)
+		diverged := j.common(r.position(), j.commits[at].before)
+		for key := range j.changed(j.recorded(r.position(), at, diverged), r.position()) {
+			own := j.value(diverged, key) != j.value(j.commits[at].before, key)
 			switch {
 			case r.Joined && own:
 				j.fail("joining the branch %s overwrites %q, which the home has changed too", r.Branch, key)
@@ -228,15 +228,15 @@ func (j *judge) joined(home *station, at lineage.CommitID, c *storage.Commit) {
 			}
 		}
 		if !r.Joined && len(c.State)+len(c.Files) > 0 {
-			j.fail("the branch %s is set aside, and changes the object", r.Branch)
+			j.fail("the branch %s is a conflict, but changes the object", r.Branch)
 		}
 	}
 }
 
 // recorded gives the last commit of a branch that the log names before a commit: what the branch
-// had up to there was joined or set aside then.
-func (j *judge) recorded(branch, at, parted lineage.CommitID) lineage.CommitID {
-	last, before := parted, j.commits[at].before
+// had up to there was merged or became a conflict then.
+func (j *judge) recorded(branch, at, diverged lineage.CommitID) lineage.CommitID {
+	last, before := diverged, j.commits[at].before
 	if before == none {
 		return last
 	}
@@ -326,16 +326,16 @@ func (j *judge) end(w *world, gentle bool) {
 			j.fail("the copies of %s and %s differ: %s", s.name, first.name, d)
 		}
 	}
-	logged, ran, parted, aside := map[int]int{}, map[int]int{}, false, false
+	logged, ran, diverged, conflicted := map[int]int{}, map[int]int{}, false, false
 	for _, entry := range want.log {
 		ran[jobOf(entry)]++
 		logged[callOf(entry)]++
 		if r, is := recordOf(entry); is {
-			parted, aside = true, aside || !r.Joined
+			diverged, conflicted = true, conflicted || !r.Joined
 			j.branch(r, gentle)
 		}
 	}
-	j.checkJobs(ran, parted, aside)
+	j.checkJobs(ran, diverged, conflicted)
 	j.checkConflicts(w, want)
 	for _, c := range j.answered {
 		if n := logged[c]; n != 1 && !(n == 0 && j.gone[c]) {
@@ -344,11 +344,11 @@ func (j *judge) end(w *world, gentle bool) {
 	}
 }
 
-// checkJobs checks that the job of each call ran once. It may have run on both sides where copies had parted, and on none if
-// what a side had done was set aside.
-func (j *judge) checkJobs(ran map[int]int, parted, aside bool) {
+// checkJobs checks that the job of each call ran once. It may have run on both sides if the replicas diverged, and on none if
+// one side's changes became a conflict.
+func (j *judge) checkJobs(ran map[int]int, diverged, conflicted bool) {
 	for _, c := range j.answered {
-		if n := ran[c]; n == 0 && !aside && !j.gone[c] || n > 1 && !parted {
+		if n := ran[c]; n == 0 && !conflicted && !j.gone[c] || n > 1 && !diverged {
 			j.fail("the job of call %d ran %d times", c, n)
 		}
 	}

@@ -132,7 +132,7 @@ func (s *station) start() {
 		},
 	})
 	r.copies = replication.New(replication.Options{
-		Station: s.name, Folder: s.aside(), Registry: lines{r.registry, r}, Dispatch: told{r.dispatch, r}, Store: disk{r.storage, r}, Peers: r, Log: log,
+		Station: s.name, Folder: s.conflictDir(), Registry: lines{r.registry, r}, Dispatch: told{r.dispatch, r}, Store: disk{r.storage, r}, Peers: r, Log: log,
 	})
 	r.handlers = r.copies.Handlers()
 	r.dispatch.Serve(object, kernel.Source{Version: 1, Program: program{}})
@@ -168,8 +168,8 @@ func (r *run) begin(ctx context.Context, object id.Object) error {
 	return err
 }
 
-func (s *station) copyFile() string { return filepath.Join(s.folder, "registry") }
-func (s *station) aside() string    { return filepath.Join(s.folder, "aside") }
+func (s *station) copyFile() string    { return filepath.Join(s.folder, "registry") }
+func (s *station) conflictDir() string { return filepath.Join(s.folder, "conflicts") }
 
 // crash ends a station at once, as a kill of all its processes does.
 func (s *station) crash() {

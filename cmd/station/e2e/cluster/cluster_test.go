@@ -165,7 +165,7 @@ func TestClusterPage(t *testing.T) {
 	}
 	two, three := machine(t, strings.Fields(join[1])...), machine(t, strings.Fields(join[1])...)
 	p.awaitMembers(two, "station1 yes yes yes", "station2 yes no yes", "station3 yes no yes")
-	if log := two.Logs.String(); strings.Contains(log, "set aside") || strings.Contains(log, "bundled") {
+	if log := two.Logs.String(); strings.Contains(log, "before it joined") || strings.Contains(log, "bundled") {
 		t.Errorf("a station that begins with a join speaks of objects that it had:\n%s", log)
 	}
 
@@ -191,7 +191,7 @@ func TestClusterPage(t *testing.T) {
 	}
 	p.run(one, "station drain station2 --undo")
 	if out := p.run(one, "station conflicts ls"); strings.Count(out, "\n") != 1 {
-		t.Errorf("changes were set aside: %s", out)
+		t.Errorf("unexpected conflicts: %s", out)
 	}
 
 	three.Kill() // its disk is lost

@@ -11,9 +11,9 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestAside sees and makes changes that were set aside, by way of another station. They are kept as
+// TestConflicts shows and applies conflicts through another station. They are kept as
 // an export has them. A file that only one station has, as in a data folder of an earlier version, is replicated.
-func TestAside(t *testing.T) {
+func TestConflicts(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
 	home, other := c.Members[0], c.Members[1]
@@ -60,7 +60,7 @@ func TestAside(t *testing.T) {
 		t.Errorf("%s has %d, and the changes that were applied had %d before that call", object, got, before)
 	}
 	if out := run("station conflicts ls -o tsv"); strings.Count(out, "\n") != 1 {
-		t.Errorf("what was applied is still aside: %s", out)
+		t.Errorf("the applied conflict is still listed: %s", out)
 	}
 	if a := c.Request(http.MethodGet, other, "/cluster/aside?change="+change, ""); a.Status != http.StatusNotFound {
 		t.Errorf("what was applied can still be shown: %d %s", a.Status, a.Body)

@@ -66,14 +66,14 @@ func forgetVotes(t *testing.T, c *stationtest.Cluster) {
 	c.Start(t, away)
 	c.Start(t, forgets)
 	stationtest.Until(t, "the station notices that it has forgotten something", func() bool {
-		return strings.Contains(forgets.Logs.String(), "has forgotten what it had stored for the votes")
+		return strings.Contains(forgets.Logs.String(), "has lost part of its Raft log")
 	})
 	c.Start(t, knows)
 	c.AwaitSource(t, "agreed", stationtest.CounterScript, 1)
 	c.AwaitAllVoting(t)
 }
 
-// forgetChanges has a home forget its last changes and go on alone. The others still have them: they are set aside, since both sides
+// forgetChanges has a home forget its last changes and go on alone. The others still have them: they become a conflict, since both sides
 // have counted on.
 func forgetChanges(t *testing.T, c *stationtest.Cluster) {
 	home := c.Members[0]
@@ -98,8 +98,8 @@ func forgetChanges(t *testing.T, c *stationtest.Cluster) {
 	}
 	c.AwaitAllVoting(t)
 	var out string
-	stationtest.Until(t, "what was forgotten is set aside", func() bool {
-		out = stationRow(c, t, &stationtest.Station{Process: home.Process, T: t}, "aside ls -o tsv")
+	stationtest.Until(t, "the lost changes become a conflict", func() bool {
+		out = stationRow(c, t, &stationtest.Station{Process: home.Process, T: t}, "conflicts ls -o tsv")
 		return strings.Contains(out, "\t"+object+"\t")
 	})
 	c.AwaitEqual(t, object)
@@ -109,7 +109,7 @@ func forgetChanges(t *testing.T, c *stationtest.Cluster) {
 			return err == nil && len(files) > 0
 		})
 	}
-	if log := stationRow(c, t, &stationtest.Station{Process: home.Process, T: t}, "logs "+object); !strings.Contains(log, "changes that only one station had were set aside") {
+	if log := stationRow(c, t, &stationtest.Station{Process: home.Process, T: t}, "logs "+object); !strings.Contains(log, "changes that only one station had became a conflict") {
 		t.Errorf("the log of the object has no word of %s: %s", out, log)
 	}
 }
