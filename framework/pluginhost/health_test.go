@@ -21,7 +21,7 @@ func status(t *testing.T, h *pluginhost.Host) pluginhost.Status {
 	return all[0]
 }
 
-// A plugin that says that it is not well is shown and left alive.
+// A plugin that says that it is unhealthy is shown and left alive.
 func TestUnwellPluginIsShownAndLeft(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)

@@ -161,7 +161,7 @@ func TestSend(t *testing.T) {
 		t.Errorf("at the next start it goes on with %+v, %v", due, err)
 	}
 	got := a.logged(t)
-	for _, want := range []string{"an email failed permanently: nobody: nobody lives here", "a mail failed; the station tries again: ann: come back later"} {
+	for _, want := range []string{"an email failed permanently: nobody: nobody lives here", "an email failed; the station tries again: ann: come back later"} {
 		if !got[want] {
 			t.Errorf("the log has %v; want %s", got, want)
 		}

@@ -208,7 +208,7 @@ func TestMergeBranch(t *testing.T) {
 			t.Error(err)
 		}
 	}, func() { n.set("notes", "others", "2") })
-	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were joined") })
+	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were merged") })
 	got := n.equal("notes")
 	for _, want := range []string{"common 1", "alone 1", "others 2", "alone.txt", `"branch":"notes.s1.1-`, `"key":"alone"`} {
 		if !strings.Contains(got, want) {
@@ -235,7 +235,7 @@ func TestMergeBranchFromNothing(t *testing.T) {
 	n.move("s2", "notes")
 	n.set("notes", "others", "2")
 	n.stations["s1"].cutOff(false)
-	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were joined") })
+	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were merged") })
 	if got := n.equal("notes"); !strings.Contains(got, "alone 1") || !strings.Contains(got, "others 2") {
 		t.Errorf("all have\n%s", got)
 	}
@@ -296,8 +296,8 @@ func TestOfferTwice(t *testing.T) {
 			t.Error(err)
 		}
 	}, func() { n.set("notes", "others", "2") })
-	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were joined") })
-	if got := n.equal("notes"); strings.Count(got, "were joined") != 1 || strings.Count(got, `"key":"alone"`) != 1 || offers.Load() < 3 {
+	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s1"].print("notes"), "were merged") })
+	if got := n.equal("notes"); strings.Count(got, "were merged") != 1 || strings.Count(got, `"key":"alone"`) != 1 || offers.Load() < 3 {
 		t.Errorf("after %d offers the copies are\n%s", offers.Load(), got)
 	}
 }
@@ -330,7 +330,7 @@ func TestBranchOfPassingHome(t *testing.T) {
 	})
 	n.until("s1 has given up its branch", diverged.Load)
 	n.move("s3", "notes")
-	n.until("the branch is joined", func() bool { return strings.Contains(n.stations["s3"].print("notes"), "were joined") })
+	n.until("the branch is merged", func() bool { return strings.Contains(n.stations["s3"].print("notes"), "were merged") })
 	n.lose(nil)
 	if got := n.equal("notes"); !strings.Contains(got, "alone 1 ") || !strings.Contains(got, "others 2 ") || !strings.Contains(got, "f "+storage.Hash([]byte("alone"))) {
 		t.Errorf("the copies are\n%s", got)

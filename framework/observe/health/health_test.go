@@ -27,7 +27,7 @@ func TestHealthSaysWhatIsMissing(t *testing.T) {
 			`The storage plugin "tsv" is down (it was started again 2 times): its process 1 ended: signal: killed.`,
 			"It takes no changes while its plugin is down.", ""}},
 		"a full disk": {[]pluginhost.Status{with(store, 1, "The disk is full.", 0), web}, well, [3]string{
-			`The storage plugin "tsv" is not well: The disk is full.`, "It takes no changes while its plugin is not well.", ""}},
+			`The storage plugin "tsv" is unhealthy: The disk is full.`, "It takes no changes while its plugin is unhealthy.", ""}},
 		"two dead transports": {[]pluginhost.Status{store, with(web, 0, "It is new!", 1), with(web, 0, "x", 0)}, well, [3]string{
 			`The transport plugin "http" is down (it was started again once): It is new! The transport plugin "http" is down: x.`, "", ""}},
 		"no quorum": {[]pluginhost.Status{store, web}, plugin.Health{Problem: "There is no quorum"}, [3]string{"", "", "There is no quorum."}},

@@ -102,7 +102,7 @@ func TestBusy(t *testing.T) {
 	began := time.Now().Add(-2 * busyTime)
 	m.note(100, began)
 	m.note(97, began.Add(busyTime))
-	if r := BusyReasons(m.busy); len(r) != 1 || !r[0].Since.Equal(began) || !strings.Contains(r[0].Problem, "busy for 2 minutes,") {
+	if r := BusyReasons(m.busy); len(r) != 1 || !r[0].Since.Equal(began) || !strings.Contains(r[0].Problem, "high for 2 minutes,") {
 		t.Errorf("after two minutes: %+v", r)
 	}
 	m.note(80, began)

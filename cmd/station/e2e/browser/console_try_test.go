@@ -58,7 +58,7 @@ func TestConsoleMendsACall(t *testing.T) {
 	hasKey(s, "shop", "orders", "1")
 	o.press("Repeat for real")
 	o.press("Repeat")
-	o.reads("was repeated for real at")
+	o.reads("was already replayed at")
 	o.press("Cancel")
 	hasKey(s, "shop", "orders", "1")
 	s.Shutdown()

@@ -52,7 +52,7 @@ func TestAlertOfCluster(t *testing.T) {
 	stationtest.Until(t, "people hear of it", func() bool { mu.Lock(); defer mu.Unlock(); return len(heard) > 0 })
 	mu.Lock()
 	defer mu.Unlock()
-	if len(heard) != 1 || !strings.HasPrefix(heard[0], "station2: The station station1 does not answer.\n- The station station1 does not answer. Start it again") {
+	if len(heard) != 1 || !strings.HasPrefix(heard[0], "station2: The station station1 does not answer.\n- The station station1 does not answer. Restart it") {
 		t.Errorf("people have heard %q", heard)
 	}
 }

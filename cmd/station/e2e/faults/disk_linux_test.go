@@ -58,7 +58,7 @@ func TestFullDisk(t *testing.T) {
 		a := ready()
 		return a.Status == http.StatusServiceUnavailable && strings.Contains(a.Body, "storage: It takes no changes") && strings.Contains(a.Body, "The disk is full")
 	})
-	for _, want := range []string{"A plugin of station1 is not well", "the disk of station1 is almost full", "The disk of the data folder has 0 MiB left, of 4."} {
+	for _, want := range []string{"A plugin on station1 is unhealthy", "the disk of station1 is almost full", "The disk of the data folder has 0 MiB left, of 4."} {
 		if a := stationtest.Get(t.Context(), c, s.URL+"/health/summary"); !strings.Contains(a.Body, `"state":"critical"`) || !strings.Contains(a.Body, want) {
 			t.Errorf("the summary is %s; want %q", a.Body, want)
 		}
