@@ -220,7 +220,7 @@ func (d *Dispatcher) Reset(ctx context.Context, name id.Object) error {
 			return nil, err
 		}
 		defer o.reload()
-		defer d.Changes.Forget() // of what it had, nobody hears that it is gone
+		defer d.Observer.ObjectChanged(ObjectEvent{Object: name, Kind: ObjectReset})
 		return nil, o.d.storeNow(o.live.reset(name, d.stamp(), versions))
 	})
 }

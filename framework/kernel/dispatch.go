@@ -21,10 +21,6 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
-	"github.com/dbbasic/station/framework/observe/changefeed"
-	"github.com/dbbasic/station/framework/observe/metrics"
-	"github.com/dbbasic/station/framework/observe/recorder"
-	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -112,7 +108,7 @@ type Others interface {
 	Forward(ctx context.Context, to id.Station, c model.Call) (model.Result, error)
 }
 
-// Options are what a Dispatcher works with. All fields are required, but Others, those that count, and Outgoing if no script calls http.fetch.
+// Options configure a Dispatcher. Station, Store, Clock, Log and Limits are required, and Outgoing if scripts call http.fetch.
 type Options struct {
 	Station id.Station
 	Store   Store
@@ -121,12 +117,12 @@ type Options struct {
 	Log     *slog.Logger
 	Limits  Limits
 
-	Boot    uint64                 // of the store when the station started: ids of entries begin with it
-	Calls   *metrics.Calls         // counts calls; nil for none
-	Figures *stats.Figures         // counts calls by object and minute; nil for none
-	Commits *metrics.Commits       // counts commits; nil for none
-	Long    func()                 // is called by a script that runs on for 10 ms, and again so, or has a hash computed; nil for none
-	PathOf  func(id.Object) string // the path of an object's script, empty while it is not known; required with Calls
+	// Boot is the storage's boot number when the station started. The ids of log entries begin with it.
+	Boot uint64
+	// Observer, if not nil, receives events.
+	Observer Observer
+	// Long, if not nil, is called after every 10 ms of a script's computation, and when a script waits.
+	Long func()
 
 	// Begin is for a member of a cluster, whose objects take no call before Open. It is asked when
 	// a call finds such an object that has its home here, and the call goes on once it is open.
@@ -144,8 +140,6 @@ type Options struct {
 	}
 	// Jobs is told when objects have something to do of their own accord; nil for nobody.
 	Jobs Jobs
-	// Changes is told what commits have changed, those of other stations too, once storage has them; nil for nobody.
-	Changes *changefeed.Feed
 }
 
 // Jobs is who has objects act by themselves. Its methods must not block.
@@ -173,8 +167,7 @@ type Dispatcher struct {
 	warm    *warmth
 	vms     atomic.Int64 // warm, or running
 	gone    retention    // of deletions
-	recent  *recorder.Calls
-	trial   *trial // that it was made for; nil for the station's own
+	trial   *trial       // that it was made for; nil for the station's own
 
 	mu      sync.RWMutex
 	objects map[id.Object]*object
@@ -198,12 +191,29 @@ func New(o Options) *Dispatcher {
 	if o.Begin != nil { // others may know ids that this station gave out before it lost its disk
 		o.Boot = max(o.Boot, uint64(time.Now().Unix())<<bootBits) + o.Chance()>>(64-bootBits)
 	}
-	d := &Dispatcher{Options: o, slots: newSlots(o.Limits.VMs), told: rate.NewLimiter(maxFailures, maxFailures), leaving: semaphore.NewWeighted(int64(o.Limits.Leaving)), objects: map[id.Object]*object{}, warm: &warmth{budget: o.Limits.Warm}, recent: recorder.New(recorder.DefaultLimit)}
-	if d.gone.most = mostGone; o.Begin != nil {
+	if o.Observer == nil {
+		o.Observer = noObserver{}
+	}
+	d := &Dispatcher{
+		Options: o,
+		pipe: &pipeline{
+			store:     o.Store,
+			log:       o.Log,
+			limit:     o.Limits.Pending,
+			observer:  o.Observer,
+			committed: o.Committed,
+			entries:   entries{boot: o.Boot},
+		},
+		told:    rate.NewLimiter(maxFailures, maxFailures),
+		slots:   newSlots(o.Limits.VMs),
+		leaving: semaphore.NewWeighted(int64(o.Limits.Leaving)),
+		warm:    &warmth{budget: o.Limits.Warm},
+		gone:    retention{most: mostGone},
+		objects: map[id.Object]*object{},
+	}
+	if o.Begin != nil {
 		d.gone.time = goneTime
 	}
-	d.pipe = &pipeline{store: o.Store, log: o.Log, limit: o.Limits.Pending, counts: o.Commits, committed: o.Committed}
-	d.pipe.entries = entries{boot: o.Boot, changes: o.Changes}
 	return d
 }
 
@@ -231,9 +241,7 @@ func (d *Dispatcher) Serve(name id.Object, s Source) {
 	o := d.locked(name)
 	if s.Version >= o.source.Version { // the one that is answered last need not be the newest
 		o.source = s
-		if !s.Program.Recorded() {
-			d.recent.Forget(&o.recent)
-		}
+		d.Observer.ObjectChanged(ObjectEvent{Object: name, Kind: ObjectServed, Source: s})
 	}
 	o.mu.Unlock()
 	d.mu.Lock()
@@ -300,7 +308,7 @@ func (d *Dispatcher) inService(name id.Object) (*object, error) {
 func (d *Dispatcher) find(name id.Object) (*object, error) {
 	o, _ := d.lookUp(name)
 	if o == nil || !o.serving() {
-		return nil, notInService(name)
+		return nil, NotInService(name)
 	}
 	return o, nil
 }
@@ -328,7 +336,7 @@ func (d *Dispatcher) invoke(t *task) (r model.Result, err error) {
 	began := time.Now()
 	defer func() {
 		d.dropUploads(t)
-		d.count(t, err, began)
+		d.Observer.CallEnded(t.event(err, began))
 	}()
 	if err := checkChain(t.call, d.Limits.Depth); err != nil {
 		return r, err

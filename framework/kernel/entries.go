@@ -1,16 +1,13 @@
 package kernel
 
 import (
-	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// entries numbers the log entries of all objects, and tells those who follow changes what commits have brought. The mutex of
-// the pipeline guards it.
+// entries numbers the log entries of all objects. The pipeline's mutex guards it.
 type entries struct {
-	boot    uint64 // of the storage
-	last    uint64 // number that was given out
-	changes *changefeed.Feed
+	boot uint64 // of the storage
+	last uint64 // number that was given out
 }
 
 // foreign is where numbers begin that no station has given out: somebody wrote them by hand.

@@ -28,10 +28,10 @@ func told(f *changefeed.Feed, since uint64) string {
 
 // TestCopiesAreTold: who follows changes hears of those that another station has made, as soon as they are stored here.
 func TestCopiesAreTold(t *testing.T) {
-	f := new(changefeed.Feed)
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{
-		Station: "s1", Limits: kernel.DefaultLimits(), Changes: f, Begin: func(context.Context, id.Object) error { return nil },
+		Station: "s1", Limits: kernel.DefaultLimits(), Begin: func(context.Context, id.Object) error { return nil },
 	})
+	f := s.Changes
 	begin := f.Follow()
 	stamp := hlc.Stamp{Time: 5, Station: "s2"}
 	err := s.Store(t.Context(), "a", lineage.CommitID{}, storage.Commit{

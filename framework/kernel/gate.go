@@ -84,13 +84,12 @@ func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (Tip, error) {
 	return d.Tip(ctx, name)
 }
 
-// shut closes an object's gate, and takes out of the queue what would have to pass it. Its last calls are forgotten: its next
-// home has others.
+// shut closes an object's gate, and removes and returns the queued tasks that may write.
 func (d *Dispatcher) shut(name id.Object) (refused []*task) {
 	o := d.locked(name)
 	defer o.mu.Unlock()
 	o.gate, o.since = yielded, time.Now()
-	d.recent.Forget(&o.recent)
+	d.Observer.ObjectChanged(ObjectEvent{Object: name, Kind: ObjectYielded})
 	o.queue = slices.DeleteFunc(o.queue, func(t *task) bool {
 		if t.writes() {
 			refused = append(refused, t)

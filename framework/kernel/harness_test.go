@@ -13,6 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -82,6 +83,7 @@ func compile(t fataler, source string) kernel.Program {
 // station is a dispatcher over a memory store; hooks may be nil.
 type station struct {
 	*kernel.Dispatcher
+	*observe.Monitor
 	disk *disk
 }
 
@@ -109,7 +111,9 @@ func newStationWith(t *testing.T, m *storagetest.Memory, o kernel.Options) *stat
 		t.Fatal(err)
 	}
 	o.Store, o.Clock, o.Log, o.Boot = d, hlc.NewClock(time.Now, boot.High), slog.New(slog.DiscardHandler), boot.Number
-	s := &station{disk: d, Dispatcher: kernel.New(o)}
+	monitor := observe.NewMonitor(func(id.Object) string { return "" })
+	o.Observer = monitor
+	s := &station{disk: d, Monitor: monitor, Dispatcher: kernel.New(o)}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()

@@ -11,7 +11,6 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"github.com/dbbasic/station/framework/observe/recorder"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -22,7 +21,6 @@ type object struct {
 	d  *Dispatcher
 	id id.Object
 
-	calls    atomic.Uint64 // that were made of it
 	repeated atomic.Uint64 // calls that ran twice
 	asked    atomic.Bool   // scripts read its log: entries count as changes
 	abroad   atomic.Bool   // the running call waits for another station
@@ -45,10 +43,6 @@ type object struct {
 	lock     *aside        // the detached call that holds the write lock, or nil
 	since    time.Time     // when the object last stopped running here, or when the mailbox was created
 	fetching chan struct{} // see fetches; nil before the first
-
-	recent recorder.List // its last calls; guarded by d.recent
-	errors Errors        // guarded by mu, as is
-	unsent Errors        // mails that the station refused
 
 	awaits *task // the nested call whose mailbox the running call waits for; guarded by d.graph
 
@@ -127,7 +121,7 @@ func (o *object) enqueue(t *task) (source Source, free bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.dropped {
-		e := errs.From(notInService(o.id))
+		e := errs.From(NotInService(o.id))
 		e.Err = errDropped
 		return Source{}, false, e
 	}

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/observe/metrics"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -37,10 +36,10 @@ type pending struct {
 // gathers. The order of an object's commits is the order in which they were added; but those of other
 // objects take turns with large commits, which may take storage most of a second.
 type pipeline struct {
-	store  Store
-	log    *slog.Logger
-	limit  int
-	counts *metrics.Commits
+	store    Store
+	log      *slog.Logger
+	limit    int
+	observer Observer
 
 	committed func([]storage.Commit) // Options.Committed
 
@@ -160,7 +159,7 @@ func (p *pipeline) submit(batch []*pending) {
 	// change. Callers have deadlines of their own, and the limit bounds what waits.
 	began := time.Now()
 	p.store.Begin(commits, func(results []error) {
-		p.answered(batch, results, time.Since(began))
+		p.answered(batch, BatchEvent{Commits: commits, Errors: results, Took: time.Since(began)})
 		p.mu.Lock()
 		p.away--
 		p.rest()
@@ -169,21 +168,21 @@ func (p *pipeline) submit(batch []*pending) {
 	})
 }
 
-// answered tells everybody who waits for a batch what storage answered.
-func (p *pipeline) answered(batch []*pending, results []error, took time.Duration) {
-	durable := 0
+// answered passes storage's results for a batch to the observer, to replication and to the waiting callers.
+func (p *pipeline) answered(batch []*pending, e BatchEvent) {
 	for i, c := range batch {
-		if results[i] == nil {
-			durable++
-			continue
+		if e.Errors[i] != nil {
+			c.err = p.uncertain(&c.commit, e.Errors[i])
+			e.Errors[i] = c.err
+			p.fail(c)
 		}
-		c.err = p.uncertain(&c.commit, results[i])
-		p.fail(c)
 	}
-	p.counts.Batch(len(batch), durable, took)
 	if p.committed != nil {
 		p.tell(batch)
 	}
+	p.mu.Lock()
+	p.observer.Committed(e)
+	p.mu.Unlock()
 	p.resolve(batch)
 }
 
@@ -231,7 +230,6 @@ func builtOn(err error) error {
 func (p *pipeline) resolve(list []*pending) {
 	p.mu.Lock()
 	p.bytes -= sizeOfAll(list)
-	p.entries.tellChanged(list)
 	p.mu.Unlock()
 	for _, c := range list {
 		// The newest one of an object stays, maybe for long. Of what it holds

@@ -88,7 +88,7 @@ func (d *Dispatcher) onMailbox(ctx context.Context, name id.Object, t task) erro
 // mailbox, so that what they learn waits for storage as all answers do.
 type deleted struct{ object id.Object }
 
-func (d deleted) NewVM(func()) (VM, error) { return nil, notInService(d.object) }
+func (d deleted) NewVM(func()) (VM, error) { return nil, NotInService(d.object) }
 func (deleted) HasSchedules() bool         { return false }
 func (deleted) Recorded() bool             { return false }
 
@@ -128,7 +128,7 @@ func (o *object) checkService() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if _, gone := o.source.Program.(deleted); gone || o.source.Program == nil {
-		return notInService(o.id)
+		return NotInService(o.id)
 	}
 	return nil
 }

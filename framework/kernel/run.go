@@ -141,9 +141,7 @@ func (o *object) performCall(t *task, source Source) {
 		tx.discardSnapshot()
 		t.err = outcomeUnknown(errors.New("the object's state was reloaded during the call"))
 	}
-	for _, why := range tx.unsent {
-		o.noteUnsent(time.Now(), why)
-	}
+	t.refusedEmails = tx.unsent
 	t.gate = o.latest // a warm script may answer with anything that an earlier call saw
 	if t.err != nil {
 		if o.vm.VM != nil && o.vm.Spent() {
@@ -187,7 +185,7 @@ func (o *object) callScript(t *task, source Source, tx *transaction) (model.Resu
 // ensureVM makes o.vm run the source.
 func (o *object) ensureVM(source Source) error {
 	if source.Program == nil { // withdrawn while the call waited
-		return notInService(o.id)
+		return NotInService(o.id)
 	}
 	if o.vm.VM != nil && o.vm.of == source.Version && o.vm.at == o.version {
 		return nil

@@ -42,6 +42,8 @@ type task struct {
 	writer   bool     // it has returned to the mailbox in order to write
 	runs     int      // how often it had to run again
 
+	refusedEmails []string // see transaction.unsent
+
 	answers model.Memo
 	leaves  func() // gives back the room of its answer, see Dispatcher.leave; nil for none
 }

@@ -54,7 +54,7 @@ func TestTry(t *testing.T) {
 	s.put(t, "shop", ordering)
 	s.put(t, "stock", stock)
 	s.must(t, "shop", "PUT")
-	before, calls := s.all(t, "shop", "stock"), fmt.Sprint(s.CallsOf())
+	before, calls := s.all(t, "shop", "stock"), fmt.Sprint(s.CallCounts())
 
 	tried := s.try(t, kernel.Trial{Call: model.Call{Object: "shop", Method: "POST"}})
 	if tried.Err != nil {
@@ -95,7 +95,7 @@ shop says ordered`
 	if note, _ := io.ReadAll(r); string(note) != "ew" {
 		t.Errorf("the file has %q", note)
 	}
-	if after := s.all(t, "shop", "stock"); after != before || fmt.Sprint(s.CallsOf()) != calls {
+	if after := s.all(t, "shop", "stock"); after != before || fmt.Sprint(s.CallCounts()) != calls {
 		t.Errorf("the try has changed\n%s\nto\n%s", before, after)
 	}
 }

@@ -52,12 +52,12 @@ func TestErrorsOfANight(t *testing.T) {
 	})
 }
 
-// errors gives those of the only object that is not well; none if all are.
-func (s *station) errors() kernel.Errors {
-	for _, u := range s.Unwell(time.Now()) {
-		return u.Errors
+// errors returns the failed calls of the only object that has any.
+func (s *station) errors() stats.Streak {
+	for _, f := range s.Failures(time.Now()) {
+		return f.Calls
 	}
-	return kernel.Errors{}
+	return stats.Streak{}
 }
 
 // TestAJobThatWaitsHasNotFailed: one that the station could not run comes again, and nobody need look at it.
@@ -88,8 +88,7 @@ func TestAJobThatWaitsHasNotFailed(t *testing.T) {
 
 // TestErrorsOfAnObjectThatMoves: a move is no error of the object, and mends none.
 func TestErrorsOfAnObjectThatMoves(t *testing.T) {
-	f := stats.New()
-	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Figures: f})
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient()})
 	s.put(t, "well", `function GET() return "hello" end`)
 	s.put(t, "broken", `function GET() error("no price") end`)
 	call := func() (codes string) {
@@ -111,11 +110,11 @@ func TestErrorsOfAnObjectThatMoves(t *testing.T) {
 	if got := call(); got != "object_moving object_moving " {
 		t.Fatal(got)
 	}
-	if all := s.Unwell(time.Now()); len(all) != 1 || all[0].Object != "broken" || all[0].Errors.Count != 1 {
-		t.Errorf("not well are %+v", all)
+	if all := s.Failures(time.Now()); len(all) != 1 || all["broken"].Calls.Count != 1 {
+		t.Errorf("the failures are %+v", all)
 	}
 	now := time.Now()
-	if all := f.Sums(stats.NewWindow(now.Add(-time.Hour), now), nil).Total.CallCount; all != (stats.CallCount{Calls: 2, Errors: 1}) {
+	if all := s.Stats.Sums(stats.NewWindow(now.Add(-time.Hour), now), nil).Total.CallCount; all != (stats.CallCount{Calls: 2, Errors: 1}) {
 		t.Errorf("there are %+v", all)
 	}
 }

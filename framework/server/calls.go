@@ -12,7 +12,7 @@ import (
 
 // Calls gives the last calls of an object that runs here, the newest first, masked: all, or those with a request id or call id.
 func (h *Host) Calls(ctx context.Context, object id.Object, requestID string) ([]model.EndedCall, error) {
-	calls, err := h.Kernel.RecentCalls(object, requestID)
+	calls, err := h.monitor.RecentCalls(object, requestID)
 	if err != nil {
 		return nil, err
 	}
@@ -43,7 +43,7 @@ func (h *Host) ShowPath(ctx context.Context, object id.Object, method, path stri
 // from other servers. The call is the caller's to change. It has its old request id, and no deadline. Errors: errs.NotFound, also for
 // a call that is not there any more; errs.Conflict if what it needs was not kept. They say why.
 func (h *Host) RecordedCall(object id.Object, requestID string) (model.Call, model.Memo, error) {
-	return h.Kernel.RecordedCall(object, requestID)
+	return h.monitor.RecordedCall(object, requestID)
 }
 
 // InvokeRepeated makes a call that RepeatedCall returned, and masks the response. Errors: those of Invoke.
@@ -60,5 +60,5 @@ func (h *Host) InvokeRepeated(ctx context.Context, c model.Call) (model.Result, 
 // RepeatedCall gives a call as RecordedCall does, to be made for real with the request id as. It gives each call once, unless the
 // caller insists. Errors: those of RecordedCall; errs.Conflict if the call was repeated before or already had an effect.
 func (h *Host) RepeatedCall(object id.Object, requestID, as string, insists bool) (model.Call, error) {
-	return h.Kernel.RepeatedCall(object, requestID, as, insists)
+	return h.monitor.RepeatedCall(object, requestID, as, insists)
 }

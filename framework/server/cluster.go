@@ -135,7 +135,7 @@ func takePart(ctx context.Context, c *Config, me *cluster.Identity, plugins *plu
 // answerStations has other stations answered. It starts this one anew when it has got another place in the cluster, and
 // stops it if another machine runs with its key.
 func (h *Host) answerStations(ctx context.Context, api http.Handler) {
-	h.node.Serve(cluster.Service{API: api, Invoke: h.invoke, Versions: h.Sources.VersionsBetween, Follow: h.Sources.AwaitVersion, Report: h.Cluster.(*membership.Member).Report, Calls: h.Kernel.CallsOf, Handlers: h.questions()})
+	h.node.Serve(cluster.Service{API: api, Invoke: h.invoke, Versions: h.Sources.VersionsBetween, Follow: h.Sources.AwaitVersion, Report: h.Cluster.(*membership.Member).Report, Calls: h.monitor.CallCounts, Handlers: h.questions()})
 	go func() {
 		select {
 		case <-h.node.RestartNeeded():

@@ -90,11 +90,11 @@ func (h *Host) questions() map[string]cluster.Handler {
 }
 
 func (h *Host) firstObjects(q figuresQuestion) []id.Object {
-	return h.Kernel.Figures.First(q.Window, q.Sort, q.Limit)
+	return h.monitor.Stats.First(q.Window, q.Sort, q.Limit)
 }
 
 func (h *Host) sumFigures(q figuresQuestion) *stats.Sums {
-	sums := h.Kernel.Figures.Sums(q.Window, q.Objects)
+	sums := h.monitor.Stats.Sums(q.Window, q.Objects)
 	for object, s := range sums.Objects {
 		if status, err := h.Kernel.Status(object); err == nil { // else it is deleted, and nobody waits
 			s.Queued = status.Queued

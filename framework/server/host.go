@@ -10,11 +10,11 @@ import (
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/logs"
-	"github.com/dbbasic/station/framework/observe/metrics"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/scheduler"
@@ -51,8 +51,7 @@ type Host struct {
 	processors *health.Processors
 	failedJobs failedJobs
 	alerts     *alert.Alerts // nil if nobody wants any
-	calls      *metrics.Calls
-	commits    *metrics.Commits
+	monitor    *observe.Monitor
 	budget     *luahost.Budget
 	started    time.Time
 	outgoing   *outgoing.Client

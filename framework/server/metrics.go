@@ -11,8 +11,8 @@ import (
 // Metrics gives what the station counts and measures, of its plugins too, in the text format of Prometheus.
 func (h *Host) Metrics(ctx context.Context) ([]byte, error) {
 	var p metrics.Page
-	p.Calls(h.calls)
-	p.Commits(h.commits)
+	p.Calls(h.monitor.Calls)
+	p.Commits(h.monitor.Commits)
 	p.Gauge("station_info", "Always 1; which station this is, and the version of its program.", 1, "station", string(h.station), "version", h.Version)
 	p.Gauge("station_start_time_seconds", "When the station was started, in seconds since 1970.", float64(h.started.UnixMilli())/1000)
 	load := h.Kernel.Load()

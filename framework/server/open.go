@@ -11,11 +11,9 @@ import (
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
-	"github.com/dbbasic/station/framework/observe/changefeed"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/logs"
-	"github.com/dbbasic/station/framework/observe/metrics"
-	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/framework/outgoing"
 	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/scheduler"
@@ -53,11 +51,13 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		return nil, err
 	}
 	h := &Host{
-		station: c.Station, Version: c.Version, Store: store, log: c.Log, changes: new(changefeed.Feed),
+		station: c.Station, Version: c.Version, Store: store, log: c.Log,
 		member: c.member, data: c.Data,
-		plugins: plugins, machine: health.NewMachine(plugins.Plugins), processors: health.NewProcessors(), calls: metrics.NewCalls(), commits: metrics.NewCommits(),
+		plugins: plugins, machine: health.NewMachine(plugins.Plugins), processors: health.NewProcessors(),
 		budget: luahost.NewBudget(luahost.DefaultBudget), started: time.Now(), scheduler: scheduler.New(), endJobs: func() {},
 	}
+	h.monitor = observe.NewMonitor(func(object id.Object) string { return h.Sources.PathOf(object) })
+	h.changes = h.monitor.Changes
 	var err error
 	if h.outgoing, err = outgoing.New(c.Settings.Outgoing); err != nil {
 		return nil, err
@@ -65,8 +65,8 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	o := kernel.Options{
 		Station: c.Station, Store: store, Clock: hlc.NewClock(time.Now, boot.High),
 		Log: c.Log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
-		Calls: h.calls, Figures: stats.New(), Commits: h.commits, Long: h.processors.Needed, PathOf: func(object id.Object) string { return h.Sources.PathOf(object) },
-		Jobs: h.scheduler, Outgoing: h.outgoing, Changes: h.changes,
+		Observer: h.monitor, Long: h.processors.Needed,
+		Jobs: h.scheduler, Outgoing: h.outgoing,
 	}
 	if h.node != nil {
 		o.Others = h.node
@@ -75,7 +75,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	}
 	h.Kernel = kernel.New(o)
 	h.budget.OnFull(h.Kernel.Shed)
-	p := sources.Options{Dispatch: h.Kernel, Store: store, Log: c.Log, Limits: luahost.DefaultLimits(), Settings: c.Settings, Folder: scripts}
+	p := sources.Options{Dispatch: h.Kernel, Store: store, Log: c.Log, Limits: luahost.DefaultLimits(), Settings: c.Settings, Folder: scripts, Changes: h.changes}
 	p.RecordedCall = h.RecordedCall
 	p.Limits.Budget = h.budget
 	local := membership.Local{

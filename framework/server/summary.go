@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/observe/alert"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/stats"
@@ -89,42 +88,42 @@ func (h *Host) ownReasons(ctx context.Context) []health.Reason {
 // callReasons names objects whose calls fail, have failed or wait, or whose mails were refused.
 func (h *Host) callReasons() (all []health.Reason) {
 	now := time.Now()
-	for _, u := range h.Kernel.Unwell(now.Add(-longWait)) {
-		if u.Errors.Count > 0 {
-			all = append(all, h.errorReason(now, u.Object, &u.Errors))
+	for object, f := range h.monitor.Failures(now) {
+		if f.Calls.Count > 0 {
+			all = append(all, h.errorReason(now, object, f.Version, &f.Calls))
 		}
-		if m := &u.Unsent; m.Count > 0 {
-			r := health.MailReason(u.Object, m.Count, m.First, m.Last, now, m.Why)
-			if now.Sub(m.Last) < kernel.FailingTime {
+		if m := &f.Emails; m.Count > 0 {
+			r := health.MailReason(object, m.Count, m.First, m.Last, now, f.EmailReason)
+			if now.Sub(m.Last) < stats.FailingTime {
 				r.Grade = health.Bad
 			}
 			all = append(all, r)
 		}
-		if u.Waiting > 0 && now.Sub(u.Oldest) >= longWait {
-			all = append(all, health.Reason{
-				Kind: health.ReasonWaiting, Grade: health.Warning, Object: u.Object, Since: u.Oldest, Weight: uint64(u.Waiting),
-				Problem: fmt.Sprintf("Calls of %s wait for their turn: %d now, the first for %.1f seconds.", u.Object, u.Waiting, now.Sub(u.Oldest).Seconds()),
-				Advice:  fmt.Sprintf("\"station calls %s\" says which calls take long.", u.Object),
-			})
-		}
+	}
+	for _, u := range h.Kernel.Backlogs(now.Add(-longWait)) {
+		all = append(all, health.Reason{
+			Kind: health.ReasonWaiting, Grade: health.Warning, Object: u.Object, Since: u.Oldest, Weight: uint64(u.Calls),
+			Problem: fmt.Sprintf("Calls of %s wait for their turn: %d now, the first for %.1f seconds.", u.Object, u.Calls, now.Sub(u.Oldest).Seconds()),
+			Advice:  fmt.Sprintf("\"station calls %s\" says which calls take long.", u.Object),
+		})
 	}
 	return all
 }
 
 // errorReason says how often the newest version of an object has failed: in the last minutes, or else in the last day.
-func (h *Host) errorReason(now time.Time, object id.Object, e *kernel.Errors) health.Reason {
-	if now.Sub(e.Last) >= kernel.FailingTime {
+func (h *Host) errorReason(now time.Time, object id.Object, version uint64, e *stats.Streak) health.Reason {
+	if now.Sub(e.Last) >= stats.FailingTime {
 		return health.EarlierReason(object, e.Count, e.First, e.Last, now)
 	}
 	r := health.Reason{Kind: health.ReasonErrors, Grade: health.Bad, Object: object, Since: e.Failing}
 	many := "Calls or jobs"
-	if n := h.Kernel.Figures.OfVersion(stats.NewWindow(now.Add(-kernel.FailingTime), now), object, e.Version); n.Errors > 0 { // else too many objects were called to keep the figures of each
+	if n := h.monitor.Stats.OfVersion(stats.NewWindow(now.Add(-stats.FailingTime), now), object, version); n.Errors > 0 { // else too many objects were called to keep the figures of each
 		many, r.Weight = fmt.Sprintf("%d of %d calls and jobs", n.Errors, n.Calls), n.Errors
 		if n.Errors < badErrors && n.Errors*badShare < n.Calls {
 			r.Grade = health.Warning
 		}
 	}
-	r.Problem = fmt.Sprintf("%s of %s failed in the last %.0f minutes.", many, object, kernel.FailingTime.Minutes())
+	r.Problem = fmt.Sprintf("%s of %s failed in the last %.0f minutes.", many, object, stats.FailingTime.Minutes())
 	r.Advice = health.ErrorsAdvice(object)
 	return r
 }

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
@@ -34,8 +34,8 @@ function send() error("no such address") end`,
 	if r := s.Reasons[0]; r.Text() != `1 of 1 calls and jobs of shop failed in the last 15 minutes. "station logs shop --level error" says why.` || r.Object != "shop" || r.Station != "s1" || time.Since(r.Since) > time.Minute {
 		t.Errorf("the reason is %+v", r)
 	}
-	night := b.Kernel.Unwell(time.Now())[0].Errors
-	if r := b.errorReason(night.Last.Add(kernel.FailingTime), "shop", &night); r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job of shop failed ") {
+	night := b.monitor.Failures(time.Now())["shop"].Calls
+	if r := b.errorReason(night.Last.Add(stats.FailingTime), "shop", 1, &night); r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job of shop failed ") {
 		t.Errorf("in the morning the reason is %+v", r)
 	}
 	b.must(b.put("shop", `function GET() error("still no price") end`))

@@ -26,6 +26,7 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -49,6 +50,9 @@ type Options struct {
 	History  History            // of objects, as other stations have it
 	// AwaitPeers waits briefly until all stations run a version of an object. Version 0 means that the object is deleted.
 	AwaitPeers func(ctx context.Context, object id.Object, version uint64)
+
+	// Changes, if not nil, is told when an object is saved or deleted.
+	Changes *changefeed.Feed
 }
 
 // Store is what is read of storage.
@@ -147,7 +151,7 @@ func (o *Manager) list(at place, version uint64, hash string, uses []storage.Use
 	if o.all.Set(at.object, s); was.OutOfService() != nil && s.OutOfService() == nil {
 		o.Log.Info("object is in service again", "object", at.object, "path", at.path, "version", version)
 	}
-	o.Dispatch.Changes.Touch(at.object)
+	o.Changes.Touch(at.object)
 }
 
 // mentions reports whether a script has a word, itself or in a module. If not, it need not be loaded to know what it says of that.
@@ -174,7 +178,7 @@ func (o *Manager) drop(object id.Object) {
 	o.all.Delete(object)
 	o.mu.Unlock()
 	o.dropSite(object)
-	o.Dispatch.Changes.Touch(object)
+	o.Changes.Touch(object)
 }
 
 // Look gives an object in service, or a module. Errors: errs.NotFound, and errs.Invalid for what is no id.

@@ -98,7 +98,7 @@ func (o *Manager) trouble(ctx context.Context, at place, t Trouble) {
 	if again {
 		return
 	}
-	o.Dispatch.Changes.Touch(at.object)
+	o.Changes.Touch(at.object)
 	log, message := o.Log.Error, map[TroubleKind]string{
 		Refused: "script does not load", Conflict: "script is in conflict", Pending: "object is out of service", Behind: "script is behind",
 	}[t.Kind]
@@ -130,7 +130,7 @@ func (o *Manager) untrouble(at place) {
 	defer o.mu.Unlock()
 	if _, had := o.troubles[at.object]; had {
 		delete(o.troubles, at.object)
-		o.Dispatch.Changes.Touch(at.object)
+		o.Changes.Touch(at.object)
 	}
 	delete(o.unsure, at.object)
 }

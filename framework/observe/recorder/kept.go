@@ -8,6 +8,7 @@ import (
 	"unsafe"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -47,9 +48,9 @@ type repetition struct {
 }
 
 // keep keeps what a repetition needs, and says how many bytes that takes.
-func keep(e *Ended) (k *kept, size int) {
+func keep(e *kernel.CallEvent) (k *kept, size int) {
 	sent := *e.Call
-	k = &kept{id: id.NewRequest(), warning: e.warning(), size: len(sent.Body)}
+	k = &kept{id: id.NewRequest(), warning: warning(e), size: len(sent.Body)}
 	if k.size == 0 {
 		for _, f := range sent.Form {
 			k.size += len(f.Name) + len(f.Value)
@@ -61,15 +62,15 @@ func keep(e *Ended) (k *kept, size int) {
 	k.call, size = clone(&sent)
 	size += int(unsafe.Sizeof(*k)+unsafe.Sizeof(repetition{})) + id.MaxLength // those of a repetition, which may come
 	size += len(k.id) + len(k.warning) + 2*overhead
-	if n := e.Answers.Size(); n <= maxAnswers {
-		k.answers = e.Answers.Clone()
+	if n := e.Memo.Size(); n <= maxAnswers {
+		k.answers = e.Memo.Clone()
 		size += n
 	}
 	return k, size
 }
 
 // warning describes what the call already did, which a replay would do again. It is empty if the call had no effect.
-func (e *Ended) warning() string {
+func warning(e *kernel.CallEvent) string {
 	var done []string
 	switch {
 	case e.Saved && e.Err == nil:

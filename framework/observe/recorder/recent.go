@@ -10,6 +10,7 @@ import (
 	"unsafe"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -39,23 +40,8 @@ func New(limit int) *Calls {
 // List has the last calls of one object. The zero value is empty. It is used with the same Calls always, which guard it.
 type List struct{ failed, others list }
 
-// Ended is a call that has ended.
-type Ended struct {
-	Call    *model.Call // is not kept, nor anything in it
-	Answers *model.Memo
-	Version uint64 // of the script that ran; 0 if none did
-	Status  int    // that the object answered; 0 after an error
-	Err     error
-	Failed  bool // what a repetition needs is kept
-	Began   time.Time
-	Took    time.Duration
-
-	Saved    bool // it committed changes to its own object; after an error the commit is unconfirmed
-	External bool // it may have had an effect outside of its object
-}
-
 // Add puts a call into the list of its object.
-func (c *Calls) Add(to *List, e *Ended) {
+func (c *Calls) Add(to *List, e *kernel.CallEvent) {
 	ended, size := describe(e)
 	if !e.Failed {
 		c.others.add(&to.others, call{EndedCall: ended, size: size})
@@ -67,7 +53,7 @@ func (c *Calls) Add(to *List, e *Ended) {
 
 // describe gives a call as it is listed, and the bytes that it takes. Its texts are copies which share one piece of memory:
 // those of the call may be parts of the whole request.
-func describe(e *Ended) (ended model.EndedCall, size int) {
+func describe(e *kernel.CallEvent) (ended model.EndedCall, size int) {
 	status, code, message := e.Status, "", ""
 	if e.Err != nil {
 		err := errs.From(e.Err)
@@ -99,8 +85,8 @@ func describe(e *Ended) (ended model.EndedCall, size int) {
 		Error:     next(message),
 		Visitor:   e.Call.Visitor,
 		Status:    status,
-		Began:     e.Began,
-		Took:      e.Took,
+		Began:     e.Started,
+		Took:      e.Ended.Sub(e.Started),
 		Version:   e.Version,
 		Redact:    e.Call.Redact,
 	}, size

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/recorder"
 	"github.com/dbbasic/station/sdk/errs"
@@ -16,7 +17,7 @@ import (
 
 // add has a call end with a status.
 func add(c *recorder.Calls, to *recorder.List, status int, call model.Call) {
-	c.Add(to, &recorder.Ended{Call: &call, Answers: &model.Memo{}, Version: 3, Status: status, Failed: status >= 500, Began: time.Now()})
+	c.Add(to, &kernel.CallEvent{Call: &call, Memo: &model.Memo{}, Version: 3, Status: status, Failed: status >= 500, Started: time.Now()})
 }
 
 // ids gives the request ids of an object's calls.
@@ -130,7 +131,7 @@ func TestACallIsRepeatedOnlyIfAllOfItWasKept(t *testing.T) {
 		}
 		call.Body[0] = '?' // it is the caller's
 	}
-	c.Add(&l, &recorder.Ended{Call: &model.Call{}, Answers: &model.Memo{}, Err: errs.New(errs.Script, "", "shop.lua:7: %s", strings.Repeat("x", 1000)), Failed: true, Began: time.Now()})
+	c.Add(&l, &kernel.CallEvent{Call: &model.Call{}, Memo: &model.Memo{}, Err: errs.New(errs.Script, "", "shop.lua:7: %s", strings.Repeat("x", 1000)), Failed: true, Started: time.Now()})
 	if got := c.Of(&l, "")[0].Error; !strings.HasPrefix(got, "shop.lua:7: x") || len(got) > 500 {
 		t.Errorf("the message is %q", got)
 	}
@@ -246,7 +247,7 @@ func BenchmarkAdd(b *testing.B) {
 	for _, objects := range []int{1, 100_000} {
 		b.Run(fmt.Sprint(objects), func(b *testing.B) {
 			lists := make([]recorder.List, objects)
-			e := recorder.Ended{Call: &model.Call{RequestID: "0190b3c6-2f6a-7c3e-8a52-000000000000", Method: "GET", Route: "/"}, Answers: &model.Memo{}, Status: 200}
+			e := kernel.CallEvent{Call: &model.Call{RequestID: "0190b3c6-2f6a-7c3e-8a52-000000000000", Method: "GET", Route: "/"}, Memo: &model.Memo{}, Status: 200}
 			b.ReportAllocs()
 			for i := range b.N {
 				c.Add(&lists[i%objects], &e)

@@ -27,7 +27,7 @@ const (
 	partSize = Limit/parts - int(unsafe.Sizeof(part{}))
 )
 
-// Figures counts calls. It is safe for concurrent use. A nil *Figures counts nothing.
+// Figures counts calls. It is safe for concurrent use.
 type Figures struct {
 	seed  maphash.Seed
 	parts [parts]part // each has some of the objects
@@ -42,6 +42,8 @@ type part struct {
 	first   int64              // the oldest minute of an object
 	full    int64              // from this minute on, objects have all of their calls
 	bytes   int                // of objects
+
+	failures map[id.Object]Failures // at most one entry for each object; not counted in bytes
 }
 
 // row counts calls in a minute.
@@ -54,14 +56,17 @@ type row struct {
 	times     [buckets]uint32
 }
 
-// New gives a Figures that has counted nothing.
-func New() *Figures { return &Figures{seed: maphash.MakeSeed()} }
+// New returns empty stats.
+func New() *Figures {
+	f := &Figures{seed: maphash.MakeSeed()}
+	for i := range f.parts {
+		f.parts[i].failures = map[id.Object]Failures{}
+	}
+	return f
+}
 
 // Count counts a call of a version of an object that has ended.
 func (f *Figures) Count(object id.Object, version uint64, failed bool, took time.Duration, ended time.Time) {
-	if f == nil {
-		return
-	}
 	bucket, second := bucketOf(took), ended.Unix()
 	p := f.part(object)
 	p.mu.Lock()
@@ -71,16 +76,17 @@ func (f *Figures) Count(object id.Object, version uint64, failed bool, took time
 	if r := p.row(object, version); r != nil {
 		r.count(bucket, failed, second)
 	}
+	if failed {
+		p.countFailure(object, version, ended)
+	}
 }
 
 // Forget drops the calls of an object that is gone. Those of all objects together still have them.
 func (f *Figures) Forget(object id.Object) {
-	if f == nil {
-		return
-	}
 	p := f.part(object)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	delete(p.failures, object)
 	r := p.objects[object]
 	if r == nil {
 		return

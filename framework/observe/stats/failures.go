@@ -1,0 +1,88 @@
+package stats
+
+import (
+	"time"
+
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	// FailingTime is how long an object counts as failing after an error.
+	FailingTime = 15 * time.Minute
+	// streakTime is the gap between errors that ends a streak. It lets the operator see last night's errors in the morning.
+	streakTime = 24 * time.Hour
+)
+
+// Failures summarizes an object's errors for longer than the counts by minute are kept.
+type Failures struct {
+	Version     uint64 // the newest version that has failed
+	Calls       Streak // failed calls and jobs of that version
+	Emails      Streak // refused emails of all versions
+	EmailReason string // why the last email was refused
+}
+
+// Streak is a series of errors with gaps of less than a day.
+type Streak struct {
+	Count   uint64
+	First   time.Time
+	Last    time.Time
+	Failing time.Time // the first error after the last gap of FailingTime
+}
+
+func (s *Streak) add(at time.Time) {
+	switch gap := at.Sub(s.Last); {
+	case gap >= streakTime:
+		*s = Streak{First: at, Failing: at}
+	case gap > FailingTime:
+		s.Failing = at
+	}
+	s.Count++
+	s.Last = at
+}
+
+// countFailure records a failed call, unless a newer version has failed already. The caller holds p.mu.
+func (p *part) countFailure(object id.Object, version uint64, at time.Time) {
+	f := p.failures[object]
+	if version < f.Version {
+		return
+	}
+	if version > f.Version {
+		f.Version, f.Calls = version, Streak{}
+	}
+	f.Calls.add(at)
+	p.failures[object] = f
+}
+
+// CountRefusedEmail records an email that the station refused.
+func (f *Figures) CountRefusedEmail(object id.Object, reason string, at time.Time) {
+	p := f.part(object)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	failures := p.failures[object]
+	failures.Emails.add(at)
+	failures.EmailReason = reason
+	p.failures[object] = failures
+}
+
+// Failures returns the objects with a streak that has not ended at now. Streaks that have ended are zero.
+func (f *Figures) Failures(now time.Time) map[id.Object]Failures {
+	all := map[id.Object]Failures{}
+	for i := range f.parts {
+		p := &f.parts[i]
+		p.mu.Lock()
+		for object, failures := range p.failures {
+			for _, s := range []*Streak{&failures.Calls, &failures.Emails} {
+				if now.Sub(s.Last) >= streakTime {
+					*s = Streak{}
+				}
+			}
+			if failures.Calls.Count+failures.Emails.Count == 0 {
+				delete(p.failures, object)
+			} else {
+				all[object] = failures
+			}
+		}
+		p.mu.Unlock()
+	}
+	return all
+}
