@@ -155,7 +155,7 @@ func TestACallIsMadeAgainOnce(t *testing.T) {
 		wg.Go(func() {
 			if call, err := c.RepeatLive(&l, "night", "day", false); err == nil && call.Method == "POST" {
 				made.Add(1)
-			} else if !errs.Is(err, errs.Conflict) || !strings.Contains(errs.From(err).Text(), ", as day,") {
+			} else if !errs.Is(err, errs.Conflict) || !strings.Contains(errs.From(err).Text(), ", as day.") {
 				t.Error(err)
 			}
 		})
