@@ -43,7 +43,7 @@ type Options struct {
 	Folder   *scriptdir.Folder // of the scripts
 
 	// RecordedCall returns a failed call for a dry run to replay.
-	RecordedCall func(object id.Object, requestID string) (model.Call, luahost.Answers, error)
+	RecordedCall func(object id.Object, requestID string) (model.Call, model.Memo, error)
 
 	Registry *registry.Registry // of the cluster
 	Founder  bool               // this station has founded it

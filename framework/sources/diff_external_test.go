@@ -1,6 +1,6 @@
 //go:build external
 
-package server
+package sources
 
 import (
 	"math/rand/v2"
