@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package main_test
 
 import (
@@ -5,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // boltScripts are those scripts of TestScripts that write and read what storage keeps, of every kind.
@@ -13,7 +14,6 @@ var boltScripts = []string{"data", "exported", "follow", "logquery", "logs", "ne
 
 // TestScriptsOnBolt runs scripts of TestScripts on the example storage plugin.
 func TestScriptsOnBolt(t *testing.T) {
-	testenv.Long(t)
 	var files []string
 	for _, name := range boltScripts {
 		files = append(files, filepath.Join("testdata/script", name+".txtar"))

@@ -3,11 +3,13 @@ package main_test
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"mime/multipart"
+	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -25,7 +27,6 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/scripts"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // scriptAwait polls, since a file that was saved is live a little later.
@@ -99,7 +100,7 @@ func scriptMailServer(ts *testscript.TestScript, _ bool, args []string) {
 //	halt                        end it as an interrupt does; it must exit with 0
 //	kill9 kernel|PLUGIN         kill -9
 //	http METHOD PATH [-H 'Name: value']... [BODY]
-//	                            send a request; status, headers and body are its stdout
+//	                            send a request; status, headers and body are its stdout. unix:FILE:PATH sends it to a socket
 //	upload METHOD PATH FIELD=VALUE|FIELD=@FILE...
 //	                            the same with a form, as curl -F sends it
 //	submit PATH FIELD=VALUE|FIELD=@FILE...
@@ -118,7 +119,7 @@ func TestScripts(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no scripts (%v)", err)
 	}
-	runScripts(t, testenv.Some(files, 8), "")
+	runScripts(t, files, "")
 }
 
 // runScripts runs scripts; config, where there is one, is the text of the station.hcl
@@ -245,13 +246,26 @@ func scriptHTTP(ts *testscript.TestScript, _ bool, args []string) {
 		rest = rest[2:]
 	}
 	body := strings.Join(rest, " ")
-	req, err := http.NewRequest(method, address(ts, path), strings.NewReader(body))
+	client, url := stationtest.LoopbackClient(), address(ts, path)
+	if target, isSocket := strings.CutPrefix(path, "unix:"); isSocket {
+		socket, socketPath, _ := strings.Cut(target, ":")
+		client, url = socketClient(ts, socket), "http://localhost"+socketPath
+	}
+	req, err := http.NewRequest(method, url, strings.NewReader(body))
 	ts.Check(err)
 	req.Header, req.Host = header, host
 	if body != "" && header.Get("Content-Type") == "" {
 		header.Set("Content-Type", "application/json")
 	}
-	send(ts, req)
+	show(ts, client, req)
+}
+
+// socketClient returns a client that sends all requests to a Unix socket.
+func socketClient(ts *testscript.TestScript, socket string) *http.Client {
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", ts.MkAbs(socket))
+	}
+	return &http.Client{Timeout: stationtest.Patience, Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 }
 
 func scriptKeep(ts *testscript.TestScript, neg bool, args []string) {

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
@@ -9,7 +11,6 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/sdk/storage"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // The object with which the large one is compared.
@@ -27,19 +28,17 @@ const (
 // the same after a restart and after a kill. No answer costs much more where the
 // object is large, and the start does not wait for what it holds.
 func TestBounds(t *testing.T) {
-	testenv.Plain(t)
-	testenv.Long(t)
 	s := newStore(t)
-	small, large := newObject(s, "small", smallKeys), newObject(s, "large", *boundKeys)
+	small, large := newObject(s, "small", smallKeys), newObject(s, "large", boundKeys)
 	small.fill(smallEntries)
-	large.fill(*boundEntries)
+	large.fill(boundEntries)
 
 	ended := s.restart()
 	stationtest.Within(t, "the start after an end in order", ended, startLimit)
 	question, worst := compare(t, small, large)
 
 	large.boot = s.boot()
-	large.fill(*boundEntries / 10)
+	large.fill(boundEntries / 10)
 	killed := s.kill()
 	stationtest.Within(t, "the start after a kill", killed, startLimit)
 	afterKill, worstAfterKill := compare(t, small, large)
@@ -47,7 +46,7 @@ func TestBounds(t *testing.T) {
 	large.boot = s.boot()
 	walked := walks(t, large)
 	t.Logf("bounds, %d entries and %d keys: starts %v, after a kill %v; costs at most %.2f times those of %d and %d (%s), after a kill %.2f (%s); %d walks of %d entries, no gap, none twice",
-		*boundEntries, *boundKeys, ended.Round(time.Millisecond), killed.Round(time.Millisecond),
+		boundEntries, boundKeys, ended.Round(time.Millisecond), killed.Round(time.Millisecond),
 		worst, smallEntries, smallKeys, question, worstAfterKill, afterKill, walked, walkOf)
 }
 
@@ -114,7 +113,7 @@ func inOrder(entries []storage.Entry, n, step int) (int, error) {
 func compare(t *testing.T, small, large *object) (name string, worst float64) {
 	t.Helper()
 	times := 21
-	if *stationtest.Strict {
+	if stationtest.Strict {
 		times = 201
 	}
 	objects := [2]*object{small, large}
@@ -139,7 +138,7 @@ func compare(t *testing.T, small, large *object) (name string, worst float64) {
 		if ratio > worst {
 			name, worst = q.name, ratio
 		}
-		if *stationtest.Strict && ratio > costLimit {
+		if stationtest.Strict && ratio > costLimit {
 			t.Errorf("%s cost %.2f times as much in the large object, more than %v", q.name, ratio, costLimit)
 		}
 	}

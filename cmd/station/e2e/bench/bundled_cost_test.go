@@ -1,7 +1,8 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
-	"flag"
 	"net/http"
 	"strings"
 	"testing"
@@ -12,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var users = flag.Int("users", 1000, "users of the large registry in TestCostAmongMany")
+var users = testenv.Size(1000, 10_000) // users in the large registry
 
 const (
 	amongMany = 1.5 // what a call costs among many keys, times its cost among fewUsers
@@ -59,7 +60,7 @@ func fill(s *stationtest.Station, object, script, seed string, n int) {
 func compareCost(s *stationtest.Station, what string, limit float64, ask func(large bool, k int)) {
 	s.T.Helper()
 	times := 31
-	if *stationtest.Strict {
+	if stationtest.Strict {
 		times = 301
 	}
 	var took [2][]time.Duration
@@ -74,20 +75,18 @@ func compareCost(s *stationtest.Station, what string, limit float64, ask func(la
 	small, large := stationtest.Median(took[0]), stationtest.Median(took[1])
 	ratio := float64(large) / float64(small)
 	s.T.Logf("%s: %v small, %v large, %.2f times", what, small, large, ratio)
-	if *stationtest.Strict && ratio > limit {
+	if stationtest.Strict && ratio > limit {
 		s.T.Errorf("%s costs %.2f times as much in the large object, more than %v", what, ratio, limit)
 	}
 }
 
 // TestCostAmongMany: a value, and a page of a list, cost as much among many keys as among few.
 func TestCostAmongMany(t *testing.T) {
-	testenv.Plain(t)
-	testenv.Long(t)
 	_, folder := stationtest.WorkDir(t)
 	s := stationtest.Start(t, t.TempDir(), "--scripts", folder)
 	objects := map[bool]string{false: "users_small", true: "users_large"}
 	fill(s, objects[false], "tutorial/05_user_registry.lua", userSeed, fewUsers)
-	fill(s, objects[true], "tutorial/05_user_registry.lua", userSeed, *users)
+	fill(s, objects[true], "tutorial/05_user_registry.lua", userSeed, users)
 	c := stationtest.NewClient(t)
 	for what, query := range map[string]string{"a user": "?user_id=user000100", "the first page": "", "the second page": "?after=user000100"} {
 		compareCost(s, what, amongMany, func(large bool, _ int) {

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
@@ -14,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var busyTurns = testenv.Count("busy-turns", 1, 9, "how often TestHelloBesideJobs measures each")
+var busyTurns = testenv.Size(1, 9) // measurements of each case
 
 const restless = `function PUT() state.set("on", true) again() end
 function DELETE() state.delete("on") end
@@ -28,7 +30,6 @@ function ask() http.fetch{ url = "%s" } again() end`
 
 // TestHelloBesideJobs: objects that schedule themselves again at once, and others that wait for a slow partner, keep no visitor waiting.
 func TestHelloBesideJobs(t *testing.T) {
-	testenv.Long(t)
 	const busyObjects = 100
 	scripts := t.TempDir()
 	write := func(name, text string) {
@@ -61,7 +62,7 @@ func TestHelloBesideJobs(t *testing.T) {
 	}
 	for _, connections := range []int{1, 16} {
 		var quiet, busy []time.Duration
-		for range busyTurns() {
+		for range busyTurns {
 			for _, measured := range []*[]time.Duration{&quiet, &busy} {
 				if measured == &busy {
 					all("PUT")
@@ -80,7 +81,7 @@ func TestHelloBesideJobs(t *testing.T) {
 		slices.Sort(busy)
 		ratio := float64(busy[len(busy)/2]) / float64(quiet[len(quiet)/2])
 		t.Logf("with %d connections the p99 of hello is %v, and %.2f times that beside jobs", connections, quiet[len(quiet)/2], ratio)
-		if *stationtest.Strict && ratio > 1.5 {
+		if stationtest.Strict && ratio > 1.5 {
 			t.Error("visitors wait for jobs")
 		}
 	}

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 // Package bench_test measures throughput, latency and the cost of large objects.
 package bench_test
 

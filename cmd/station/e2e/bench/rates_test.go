@@ -1,7 +1,8 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
-	"flag"
 	"fmt"
 	"testing"
 	"time"
@@ -14,8 +15,8 @@ import (
 
 // How long TestRates measures. CI runs the defaults; make bench runs more.
 var (
-	pairs = flag.Int("pairs", 1, "pairs of measurements, of an empty and of the large object, for each kind of commit")
-	side  = flag.Duration("side", 20*time.Millisecond, "how long one measurement lasts")
+	pairs = testenv.Size(1, 30)                                      // measurement pairs (empty and large object) per kind of commit
+	side  = testenv.Size(20*time.Millisecond, 1500*time.Millisecond) // duration of one measurement
 )
 
 // rateLimit is the least rate of commits to the large object, of that to an empty one.
@@ -25,11 +26,9 @@ const rateLimit = 0.9
 // entries and single keys, one commit and batchOf of them at a time: the size of
 // an object does not slow it down.
 func TestRates(t *testing.T) {
-	testenv.Plain(t)
-	testenv.Long(t)
 	s := newStore(t)
-	large := newObject(s, "large", *boundKeys)
-	large.fill(*boundEntries)
+	large := newObject(s, "large", boundKeys)
+	large.fill(boundEntries)
 	s.restart()
 	large.boot = s.boot()
 
@@ -45,8 +44,8 @@ func TestRates(t *testing.T) {
 	} {
 		name := fmt.Sprintf("%s, %d at a time", kind.name, kind.batch)
 		var ratios []float64
-		for pair := range *pairs {
-			empty := newObject(s, id.Object(fmt.Sprintf("%s-%d-%d", kind.name, kind.batch, pair)), *boundKeys)
+		for pair := range pairs {
+			empty := newObject(s, id.Object(fmt.Sprintf("%s-%d-%d", kind.name, kind.batch, pair)), boundKeys)
 			objects := [2]*object{empty, large}
 			var rates [2]float64
 			for i := range objects {
@@ -58,8 +57,8 @@ func TestRates(t *testing.T) {
 			t.Logf("%s: pair %2d: empty %6.0f/s, large %6.0f/s: %.3f", name, pair+1, rates[0], rates[1], ratio)
 		}
 		m := stationtest.Median(ratios)
-		t.Logf("rates, %d entries and %d keys: %s: median ratio %.3f of %d pairs, %.3f to %.3f", *boundEntries, *boundKeys, name, m, len(ratios), ratios[0], ratios[len(ratios)-1])
-		if *stationtest.Strict && m < rateLimit {
+		t.Logf("rates, %d entries and %d keys: %s: median ratio %.3f of %d pairs, %.3f to %.3f", boundEntries, boundKeys, name, m, len(ratios), ratios[0], ratios[len(ratios)-1])
+		if stationtest.Strict && m < rateLimit {
 			t.Errorf("%s: the large object takes %.3f of the commits of an empty one, less than %v", name, m, rateLimit)
 		}
 	}
@@ -82,7 +81,7 @@ func (o *object) rate(batch int, write func(*object, *storage.Commit)) float64 {
 			o.to.t.Fatal(err)
 		}
 		n += batch
-		if took := time.Since(began); took >= *side {
+		if took := time.Since(began); took >= side {
 			return float64(n) / took.Seconds()
 		}
 	}

@@ -1,8 +1,9 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -14,9 +15,8 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
-
-var speedFull = flag.Bool("speed-full", false, "the full sizes of TestSpeed's cases, instead of small ones")
 
 // speedSizes is how large what TestSpeed measures is.
 type speedSizes struct {
@@ -28,7 +28,7 @@ type speedSizes struct {
 }
 
 func sizes() speedSizes {
-	if *speedFull {
+	if testenv.Soak {
 		return speedSizes{keys: 10_000, entries: 1_000_000, mixed: 1_000, objects: 10_000, pairs: 10, rest: 30 * time.Second}
 	}
 	return speedSizes{keys: 300, entries: 600, mixed: 20, objects: 50, pairs: 1}

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
@@ -5,6 +7,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/scripts"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // What a cluster may cost: how many times the processor time of the same call elsewhere.
@@ -81,7 +84,7 @@ func (r *report) dearer(t *testing.T, what string, trials [2]trial, most float64
 		t.Skip("the system does not say what processes take")
 	}
 	r.fact(t, what, times(stationtest.Median(ratios)))
-	if got := stationtest.Median(ratios); *speedFull && got > most {
+	if got := stationtest.Median(ratios); testenv.Soak && got > most {
 		t.Errorf("%s: %.2f, want at most %v", what, got, most)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
@@ -19,9 +21,9 @@ import (
 // What TestSpeed measures, and for how long. CI runs the defaults, which show that
 // each case works and that its counts are right; make bench runs more.
 var (
-	speedTime = flag.Duration("speed-time", 100*time.Millisecond, "how long TestSpeed measures each time")
-	speedWarm = flag.Duration("speed-warm", 30*time.Millisecond, "how long TestSpeed sends the same before it measures")
-	speedRuns = flag.Int("speed-runs", 1, "how often TestSpeed measures each case")
+	speedTime = flag.Duration("speed-time", testenv.Size(100*time.Millisecond, 10*time.Second), "how long TestSpeed measures each time")
+	speedWarm = flag.Duration("speed-warm", testenv.Size(30*time.Millisecond, 5*time.Second), "how long TestSpeed sends the same before it measures")
+	speedRuns = flag.Int("speed-runs", testenv.Size(1, 5), "how often TestSpeed measures each case")
 	speedFile = flag.String("speed-file", "", "a Markdown file whose last section, Figures, TestSpeed writes")
 )
 
@@ -29,7 +31,6 @@ var (
 // its own. An answer other than 200 or a count that is not what was answered is a
 // failure, and nothing is said of that case.
 func TestSpeed(t *testing.T) {
-	testenv.Long(t)
 	r := &report{}
 	plain := startBare(t)
 	t.Run("hello", func(t *testing.T) {

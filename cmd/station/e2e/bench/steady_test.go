@@ -1,8 +1,9 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -20,9 +21,9 @@ import (
 
 // How long TestSteady goes on. CI runs the defaults; make soak runs more.
 var (
-	steadyTime    = flag.Duration("steady-time", 4*time.Second, "how long TestSteady sends mixed traffic")
-	steadyKills   = flag.Duration("steady-kills", time.Second, "time between two kills of TestSteady")
-	steadyClients = flag.Int("steady-clients", 4, "connections of TestSteady")
+	steadyTime    = testenv.Size(4*time.Second, 10*time.Minute) // duration of the mixed traffic
+	steadyKills   = testenv.Size(time.Second, 20*time.Second)   // time between two kills
+	steadyClients = testenv.Size(4, 16)                         // connections
 )
 
 const steadyCounters = 16
@@ -31,7 +32,7 @@ const steadyCounters = 16
 const (
 	moreThreads = 12
 	moreHandles = 16
-	moreMemory  = 48 << 20 // with -strict
+	moreMemory  = 48 << 20 // with the soak tag
 )
 
 // steadyCounter is one object of TestSteady, and what its clients know of it.
@@ -68,7 +69,6 @@ type used struct {
 // not from kill to kill, as the data do, nor in one life, with the calls and the time.
 // None ends but those that are killed: another would take its place, and nobody see it.
 func TestSteady(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	scripts, paths := counters(t, "steady", steadyCounters)
 	work := stationtest.WorkDirWith(t, scripts...)
@@ -78,14 +78,14 @@ func TestSteady(t *testing.T) {
 		s.objects = append(s.objects, &steadyCounter{path: path, acknowledged: map[int]bool{}})
 	}
 	var clients sync.WaitGroup
-	for i := range *steadyClients {
+	for i := range steadyClients {
 		clients.Go(func() { s.client(rand.New(rand.NewPCG(uint64(i), 7))) })
 	}
 	kills, killed := 0, []map[string]used(nil)
 	members := s.PIDs()
-	for end := time.Now().Add(*steadyTime); kills < 3 || time.Now().Add(*steadyKills).Before(end); kills++ { // each at least once
+	for end := time.Now().Add(steadyTime); kills < 3 || time.Now().Add(steadyKills).Before(end); kills++ { // each at least once
 		s.goesOn()
-		<-time.After(*steadyKills) // of load without a kill
+		<-time.After(steadyKills) // of load without a kill
 		killed = append(killed, s.sample())
 		s.alive(members)
 		switch victim := []string{"storage-tsv", "transport-http", "kernel"}[kills%3]; victim {
@@ -111,7 +111,7 @@ func TestSteady(t *testing.T) {
 		}
 	}
 	s.goesOn()
-	<-time.After(*steadyKills / 2)
+	<-time.After(steadyKills / 2)
 	killed = append(killed, s.sample())
 	calm := s.calm()
 	s.alive(members)
@@ -133,7 +133,7 @@ func TestSteady(t *testing.T) {
 func (s *endurance) calm() (samples []map[string]used) {
 	s.t.Helper()
 	const looks = 6
-	each := max(*steadyTime/4, 2**steadyKills) / (looks + 2)
+	each := max(steadyTime/4, 2*steadyKills) / (looks + 2)
 	<-time.After(2 * each) // what they hold under this load they have by then
 	for range looks {
 		s.goesOn()
@@ -259,7 +259,7 @@ func (s *endurance) flat(when string, samples []map[string]used) {
 	for name := range samples[0] {
 		a, b := most(first, name), most(last, name)
 		s.t.Logf("%s, %s: %d threads, %d handles and %d MiB at first, %d, %d and %d at last", name, when, a.threads, a.handles, a.memory>>20, b.threads, b.handles, b.memory>>20)
-		if b.threads > a.threads+moreThreads || b.handles > a.handles+moreHandles || *stationtest.Strict && b.memory > a.memory+moreMemory {
+		if b.threads > a.threads+moreThreads || b.handles > a.handles+moreHandles || stationtest.Strict && b.memory > a.memory+moreMemory {
 			s.t.Errorf("%s, %s, grew from %+v to %+v", name, when, a, b)
 		}
 	}

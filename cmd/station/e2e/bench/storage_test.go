@@ -1,8 +1,9 @@
+//go:build slow || soak
+
 package bench_test
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -16,12 +17,13 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // The size of the large object of the tests of what the storage costs.
 var (
-	boundEntries = flag.Int("bound-entries", 20_000, "log entries of the large object")
-	boundKeys    = flag.Int("bound-keys", 2_000, "keys of the large object")
+	boundEntries = testenv.Size(20_000, 1_000_000) // log entries of the large object
+	boundKeys    = testenv.Size(2_000, 100_000)    // keys of the large object
 )
 
 const (

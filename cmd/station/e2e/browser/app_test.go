@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -20,7 +22,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // appSource is an app as people write it for Vite. Each of its parts says of which build it is.
@@ -68,7 +69,6 @@ func buildApp(t *testing.T, builds ...string) string {
 // TestBuiltApp serves an app as RECIPES.md says, while new builds replace it: each page that a visitor opens works, and all of
 // its parts are of one build. No upload of a visitor replaces a part.
 func TestBuiltApp(t *testing.T) {
-	testenv.Long(t)
 	ctx := browser(t)
 	builds := buildApp(t, "one", "two")
 	s := launchSites(t, map[string]string{"shop": recipe(t, "shop") + `

@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -8,8 +10,6 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
-
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // reachScript runs in the page of an attacker who has opened the console as w, from its address at. It gives what the page got hold of.
@@ -48,7 +48,6 @@ const reachScript = `(async (at, mark) => {
 // TestConsoleOutOfReach: the operator has the console open, and pages of others in the same browser. None gets hold of it, not even one that
 // has opened it itself.
 func TestConsoleOutOfReach(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"bank": victim, "evil": attacker})
 	foreign := httptest.NewServer(http.HandlerFunc(foreignSite))

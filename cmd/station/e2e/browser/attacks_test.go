@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -11,7 +13,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // A victim says in a header as whom it was called. Its page sends a request by itself if another page shows it in a
@@ -85,7 +86,6 @@ func hostilePages(operator, visitors, foreign string) []hostilePage {
 // TestAttacksInBrowser has pages of other objects and of other sites send requests in all ways that a browser has. The
 // operator has logged in at the victims before.
 func TestAttacksInBrowser(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	ctx := browser(t, chromedp.Flag("disable-background-networking", false)) // else it fetches nothing ahead
 	s := launchSites(t, map[string]string{"bank": victim, "shop": `object.access = "public"` + victim, "evil": attacker, "trap": trap})
@@ -153,7 +153,6 @@ func TestAttacksInBrowser(t *testing.T) {
 // TestFarAttacksInBrowser has a page of another server send requests to a site that visitors reach by plain HTTP. Browsers
 // say less of them then, and keep the cookies back themselves.
 func TestFarAttacksInBrowser(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	ctx := browser(t, chromedp.Flag("host-resolver-rules", "MAP *.example 127.0.0.1"))
 	s := launchSites(t, map[string]string{"shop": "object.access, object.host = 'public', 'shop.example'" + victim})
@@ -175,7 +174,6 @@ func TestFarAttacksInBrowser(t *testing.T) {
 // TestNeighbourInBrowser has a site plant a cookie for all names beside its own, as shop.example.com could for
 // example.com. Over HTTPS no script takes it for one of its own.
 func TestNeighbourInBrowser(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	ctx := browser(t, chromedp.IgnoreCertErrors, chromedp.Flag("host-resolver-rules", "MAP *.town.example 127.0.0.1"))
 	const public = "object.access = 'public'\n"

@@ -1,9 +1,10 @@
+//go:build browser
+
 package browser_test
 
 import (
 	"context"
 	"fmt"
-	"os/exec"
 	"slices"
 	"sync"
 	"testing"
@@ -26,11 +27,7 @@ var (
 // browser starts one for chromedp.
 func browser(t *testing.T, more ...chromedp.ExecAllocatorOption) context.Context {
 	t.Helper()
-	testenv.Plain(t)
-	path, err := exec.LookPath("chromium")
-	if err != nil {
-		t.Skip("chromium is not installed")
-	}
+	path := testenv.Program(t, "chromium")
 	if _, has := hasBrowser.LoadOrStore(t.Name(), true); !has {
 		browsers <- struct{}{}
 		t.Cleanup(func() {

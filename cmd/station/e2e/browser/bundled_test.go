@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -8,12 +10,10 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestBundledSites uses each bundled website, and the one that `station new --site` writes, on a phone and by keyboard.
 func TestBundledSites(t *testing.T) {
-	testenv.Long(t)
 	v := newVisitor(t)
 	work, _ := stationtest.WorkDir(t)
 	stationtest.Shell(t, work, "", "station new notes --site")

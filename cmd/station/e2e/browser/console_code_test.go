@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -10,7 +12,6 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // saveSource saves a script as somebody else does who uses the API. Source has the fields of the request.
@@ -58,7 +59,6 @@ func TestConsoleFirstObject(t *testing.T) {
 // TestConsoleScriptIsShared: two people change the same script. Whoever has changed nothing sees the new version, and nobody overwrites
 // what he has not seen.
 func TestConsoleScriptIsShared(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function GET() return "one" end`})
 	o := newOperator(t, s.URL)
@@ -101,7 +101,6 @@ func TestConsoleScriptIsShared(t *testing.T) {
 
 // TestConsoleWithoutRoom: in a browser that has no room left, the console works, and says that an edit lasts only as long as the page.
 func TestConsoleWithoutRoom(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function GET() return "one" end`})
 	o := newOperator(t, s.URL)
@@ -122,7 +121,6 @@ func TestConsoleWithoutRoom(t *testing.T) {
 
 // TestConsoleVersions: a page that a script embeds is changed, and goes back. What others have written is text, whatever it contains.
 func TestConsoleVersions(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, nil)
 	const markup = `<img src=x onerror="document.title='attacked'">`
@@ -169,7 +167,6 @@ func TestConsoleVersions(t *testing.T) {
 
 // TestConsoleErrorsInCode: what the log says of a line stands below it, moves with it, and goes when another version is live.
 func TestConsoleErrorsInCode(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET(request)\n  return 3 * request.cups\nend"})
 	fail := func() { s.Fetch(http.MethodGet, "/objects/shop", http.NoBody, http.StatusInternalServerError) }

@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -12,7 +14,6 @@ import (
 	"github.com/chromedp/chromedp/kb"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // setKey changes a key as somebody else does who uses the API.
@@ -32,7 +33,6 @@ func hasKey(s *stationtest.Station, object, key, value string) {
 
 // TestConsoleStateIsShared: two people change the same value. Neither overwrites what he has not seen, and each can take his change back.
 func TestConsoleStateIsShared(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	setKey(s, "shop", "price", "5")
@@ -74,7 +74,6 @@ func TestConsoleStateIsShared(t *testing.T) {
 // TestConsoleStateIsSlow: while a value is being saved, somebody writes another one. Nothing closes it, and Escape does not lose it. No
 // button is pressed in vain.
 func TestConsoleStateIsSlow(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	setKey(s, "shop", "name", `"Ada"`)
@@ -119,7 +118,6 @@ func TestConsoleStateIsSlow(t *testing.T) {
 
 // TestConsoleStateIsLarge: of many keys the newest stand on top, and others come as they are asked for. What a key says stays text.
 func TestConsoleStateIsLarge(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function POST()
 		for i = 1, 250 do state.set(string.format("order:%06d", i), { item = "tea", count = i }) end
@@ -172,7 +170,6 @@ func TestConsoleStateIsLarge(t *testing.T) {
 // TestConsoleFiles: a file is uploaded, looked at, replaced and deleted. A page among them is shown as text. An upload that has failed stays
 // in the list.
 func TestConsoleFiles(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	page := filepath.Join(t.TempDir(), "page.html")

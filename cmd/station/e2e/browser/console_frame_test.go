@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -14,7 +16,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // callAll calls objects with GET, whatever they answer.
@@ -30,7 +31,6 @@ func callAll(s *stationtest.Station, objects ...string) {
 // TestConsoleLeadsToTheLine: somebody who looks at a new station finds something to begin with. Once an object fails, he sees why, and one
 // link leads to the line.
 func TestConsoleLeadsToTheLine(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{
 		"shop":     "object = { description = \"Sells tea\" }\nfunction GET()\n  return { total = 1 + price }\nend",
@@ -56,7 +56,6 @@ func TestConsoleLeadsToTheLine(t *testing.T) {
 
 // TestConsoleFinds: Ctrl-K leads to objects, their parts and the logs, and begins new objects in folders, too.
 func TestConsoleFinds(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop_orders": "object = { description = \"Sells tea\" }\nfunction GET() return 1 end", "news": "function GET() return 1 end"})
 	o := newOperator(t, s.URL)
@@ -90,7 +89,6 @@ func TestConsoleFinds(t *testing.T) {
 
 // TestConsoleOnAPhone: the list of objects is a page there.
 func TestConsoleOnAPhone(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := stationtest.Start(t, t.TempDir())
 	o := newOperator(t, s.URL)
@@ -109,7 +107,6 @@ func TestConsoleOnAPhone(t *testing.T) {
 // TestConsoleSeesRestart: the page says that the station does not answer, finds back to it by itself, and offers to load the console of the
 // new version.
 func TestConsoleSeesRestart(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	data := t.TempDir()
 	s := stationtest.Start(t, data)

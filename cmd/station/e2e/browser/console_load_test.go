@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -15,7 +17,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const (
@@ -27,7 +28,6 @@ const (
 // TestConsoleUnderLoad: with 1,000 objects and 10,000 log entries a minute the page stays quick, and costs the station little. It counts
 // processor time, which depends little on what else the machine does.
 func TestConsoleUnderLoad(t *testing.T) {
-	testenv.Long(t)
 	scripts := t.TempDir()
 	for i := range 1000 {
 		folder := filepath.Join(scripts, fmt.Sprintf("area%d", i%20))
@@ -59,10 +59,10 @@ func TestConsoleUnderLoad(t *testing.T) {
 	logs := used() - alone
 	longest := trace()
 	t.Logf("the longest task of the page took %v; the station needs %.1f %% of a processor for the overview, and %.1f %% for the logs", longest, 100*overview, 100*logs)
-	if limit := longestTask; longest == 0 || *stationtest.Strict && longest > limit || longest > 5*limit {
+	if limit := longestTask; longest == 0 || stationtest.Strict && longest > limit || longest > 5*limit {
 		t.Errorf("the longest task took %v, want %v at most", longest, limit)
 	}
-	if *stationtest.Strict && max(overview, logs) > consoleShare {
+	if stationtest.Strict && max(overview, logs) > consoleShare {
 		t.Errorf("the station needs more than %.0f %% of a processor for the page", 100*consoleShare)
 	}
 }

@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -10,7 +12,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // unfold presses Enter on the log entry, or on the line for several, whose level and message are these.
@@ -36,7 +37,6 @@ func (o operator) lines() []string {
 // TestConsoleLogs: what repeats is one line, a value leads to all entries that have it, and whoever reads an entry is not disturbed by
 // new ones. Markup stays text.
 func TestConsoleLogs(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function GET(request)
   for i = 1, 3 do log.warning("the queue is long", { length = i }) end
@@ -97,7 +97,6 @@ end`})
 
 // TestConsoleLogsOverRestart: the log goes on by itself when the station starts again, and has each entry once.
 func TestConsoleLogsOverRestart(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	data := t.TempDir()
 	s := stationtest.Start(t, data)

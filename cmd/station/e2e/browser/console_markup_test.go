@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -9,7 +11,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // markup is what somebody might write wherever the console shows it to the operator.
@@ -47,7 +48,6 @@ const foreignElements = `(() => {
 // TestConsoleShowsMarkup: whatever scripts and their callers have written stays text on each page of the console. A page without an editor
 // loads below 80 kB.
 func TestConsoleShowsMarkup(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"loud": loud, "broken": "error([[" + markup + "]])"})
 	c := stationtest.LoopbackClient()

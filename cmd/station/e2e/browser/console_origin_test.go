@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -6,12 +8,10 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestConsoleRunsNoObjectCode checks that an object's bytes do not become a document or a script at the console's origin.
 func TestConsoleRunsNoObjectCode(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"avatars": `
 		function GET(request)
@@ -50,7 +50,6 @@ func TestConsoleRunsNoObjectCode(t *testing.T) {
 
 // TestConsoleInheritedNames uses a name that every JavaScript object inherits for an object and for its directory.
 func TestConsoleInheritedNames(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{
 		"constructor":      `function GET() return "Hello" end`,

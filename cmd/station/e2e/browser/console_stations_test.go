@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -9,12 +11,10 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestConsoleStationAlone: a station that is alone says how it does, and how it gets others.
 func TestConsoleStationAlone(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": "function GET() return 1 end"})
 	o := newOperator(t, s.URL)
@@ -27,7 +27,6 @@ func TestConsoleStationAlone(t *testing.T) {
 
 // TestConsoleStations: the operator of a cluster moves an object there and back, and drains a station.
 func TestConsoleStations(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
 	shop := c.CreateCounterAt(t, c.Members[0], "shop")
@@ -63,7 +62,6 @@ func TestConsoleStations(t *testing.T) {
 
 // TestConsoleLostStation: a station was cut off from the others. The operator chooses its values, and removes it once it is gone for good.
 func TestConsoleLostStation(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	stationtest.CanPartition(t)
 	c := (&stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Network: &stationtest.Network{}}).Grow(t, 3)

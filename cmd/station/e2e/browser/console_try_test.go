@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -8,7 +10,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // post calls an object as a customer's program does.
@@ -66,7 +67,6 @@ func TestConsoleMendsACall(t *testing.T) {
 
 // TestConsoleSendsOnce: neither a key that is held down nor a double click makes a second call, and the button keeps the focus for one.
 func TestConsoleSendsOnce(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `function POST()
 		state.incr("orders")
@@ -103,7 +103,6 @@ func TestConsoleSendsOnce(t *testing.T) {
 
 // TestConsoleTries: a try waits for what another server answers, and sends nothing. What the script answers stays text.
 func TestConsoleTries(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `
 		function GET() return "<img src=x onerror=alert(1)>" end
@@ -147,7 +146,6 @@ func TestConsoleTries(t *testing.T) {
 
 // TestConsoleRunsJobs: the operator tries a job that has failed, and lets it run once more.
 func TestConsoleRunsJobs(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"shop": `
 		function POST(request) schedule.after(0, "remind", { to = request.to }, { name = "remind " .. request.to, retries = 0 }) end

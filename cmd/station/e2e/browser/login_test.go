@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -7,12 +9,10 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestBackAfterLogout checks that the browser's history does not show a member's page after logout.
 func TestBackAfterLogout(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s, site, _ := stationtest.LaunchClub(t)
 	ctx := browser(t, chromedp.Flag("host-resolver-rules", "MAP *.example 127.0.0.1"))
@@ -95,7 +95,6 @@ func useMembers(v visitor, own, public string) {
 
 // TestMembersStayLoggedIn: a browser that was closed is still logged in, and who logs in comes back to the page that they asked for.
 func TestMembersStayLoggedIn(t *testing.T) {
-	testenv.Long(t)
 	s, profile := stationtest.LaunchRecipes(t), chromedp.UserDataDir(t.TempDir())
 	public := stationtest.SiteURL("members", s.PublicURL)
 	stationtest.AddMember(t, stationtest.LoopbackClient(), s, "members", "ada")

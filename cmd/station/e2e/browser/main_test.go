@@ -1,3 +1,5 @@
+//go:build browser
+
 // Package browser_test drives the console and the example sites in Chromium.
 package browser_test
 

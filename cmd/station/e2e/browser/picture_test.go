@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -18,7 +20,7 @@ var picture = flag.Bool("picture", false, "take the picture of the console in th
 
 // TestPicture takes the README's picture of the console, of a shop in which one order in ten fails:
 //
-//	go test ./cmd/station -run TestPicture -picture
+//	go test -tags browser ./cmd/station/e2e/browser -run TestPicture -picture
 func TestPicture(t *testing.T) {
 	const file = "framework/api/console/console.webp"
 	if !*picture {

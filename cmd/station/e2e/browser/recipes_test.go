@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -12,13 +14,11 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestRecipesInBrowser uses each website of RECIPES.md on a phone, by keyboard, as visitors and their
 // operator do, and looks at its pages.
 func TestRecipesInBrowser(t *testing.T) {
-	testenv.Long(t)
 	v := newVisitor(t)
 	s := stationtest.LaunchRecipes(t)
 	for _, recipe := range []struct {

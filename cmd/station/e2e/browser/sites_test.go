@@ -1,3 +1,5 @@
+//go:build browser
+
 package browser_test
 
 import (
@@ -14,7 +16,6 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // diary is a site for visitors who log in.
@@ -127,7 +128,6 @@ end)
 
 // TestOperatorInBrowser opens private sites as their operator does.
 func TestOperatorInBrowser(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	s := launchSites(t, map[string]string{"desk": desk})
 	site, o := stationtest.SiteURL("desk", s.URL), newOperator(t, s.URL)

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -9,12 +11,10 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestAlertOfCluster: any station says what is wrong with all. If one is gone, people hear of it once, though it was the one that tells.
 func TestAlertOfCluster(t *testing.T) {
-	testenv.Long(t)
 	var mu sync.Mutex
 	var heard []string
 	chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -12,13 +14,11 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestChangesInCluster follows the changes of an object at a station that does not run it: it hears all that happens elsewhere, and
 // where the object is. So does station logs -f.
 func TestChangesInCluster(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	home, asked, next := c.Members[0], c.Members[1], c.Members[2]

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -55,7 +57,7 @@ func callCounter(c *stationtest.Cluster, clients int, object string, at ...*stat
 		k.all.Go(func() {
 			for !k.stopped.Load() {
 				k.one(client)
-				if !*stationtest.Strict {
+				if !stationtest.Strict {
 					time.Sleep(100 * time.Millisecond) // processors are needed elsewhere
 				}
 			}

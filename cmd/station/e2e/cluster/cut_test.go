@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -41,7 +43,7 @@ func part(t *testing.T, c *stationtest.Cluster) {
 	for _, k := range all {
 		k.more(t, 20)
 	}
-	time.Sleep(*clusterCut - time.Since(began))
+	time.Sleep(clusterCut - time.Since(began))
 	for _, k := range all {
 		k.stop(t)
 	}
@@ -88,7 +90,7 @@ func standStill(t *testing.T, c *stationtest.Cluster) {
 	before := stationtest.ResidentBytes(home.Cmd.Process.Pid)
 	_ = syscall.Kill(frozen.Cmd.Process.Pid, syscall.SIGSTOP)
 	most, peak, began := 0, before, time.Now()
-	for time.Since(began) < 2*time.Second+*clusterCut || most < queueLimit/2 && time.Since(began) < stationtest.Patience { // a busy machine fills the queue later
+	for time.Since(began) < 2*time.Second+clusterCut || most < queueLimit/2 && time.Since(began) < stationtest.Patience { // a busy machine fills the queue later
 		time.Sleep(20 * time.Millisecond)
 		_, waiting := copying(c, t, home)
 		most, peak = max(most, waiting), max(peak, stationtest.ResidentBytes(home.Cmd.Process.Pid))

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -10,12 +12,10 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestFiguresOfCluster: any station gives the figures of all, those of a moved object as one, and names whoever does not answer.
 func TestFiguresOfCluster(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	first, second, third := c.Members[0], c.Members[1], c.Members[2]

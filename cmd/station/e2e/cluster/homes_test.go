@@ -1,7 +1,8 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
-	"flag"
 	"fmt"
 	"net/http"
 	"strings"
@@ -13,16 +14,15 @@ import (
 )
 
 var (
-	clusterMoves   = flag.Int("cluster-moves", 20, "moves of TestClusterOfHomes")
-	clusterKeys    = flag.Int("cluster-keys", 2000, "keys beside which a station joins")
-	clusterEntries = flag.Int("cluster-entries", 20_000, "log entries beside which a station joins")
-	clusterCut     = flag.Duration("cluster-cut", 0, "for how long a station is cut off, and another one stands still, beyond what is needed")
+	clusterMoves   = 20
+	clusterKeys    = testenv.Size(2000, 100_000)     // keys that a joining station must replicate
+	clusterEntries = testenv.Size(20_000, 1_000_000) // log entries that a joining station must replicate
+	clusterCut     = testenv.Size(0, 30*time.Second) // extra duration of a partition or a freeze
 )
 
 // TestClusterOfHomes has the objects of three stations change their homes while 16 clients call
 // them. Each part begins with all stations running.
 func TestClusterOfHomes(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := (&stationtest.Cluster{T: t, Client: stationtest.OneShotClient(), Network: &stationtest.Network{}}).Grow(t, 3)
 	for _, part := range []struct {
@@ -51,7 +51,7 @@ func moveUnderLoad(t *testing.T, c *stationtest.Cluster) {
 	k := callCounter(c, 16, object, c.Members...)
 	k.more(t, 50)
 	var longest time.Duration
-	for i := range *clusterMoves {
+	for i := range clusterMoves {
 		began := time.Now()
 		c.Move(t, object, c.Members[i%3])
 		k.more(t, 5)
@@ -139,8 +139,8 @@ func joinBesideData(t *testing.T, c *stationtest.Cluster) {
 	object := "large"
 	c.SaveSource(t, c.Members[0], object, filling)
 	c.AwaitSource(t, object, filling, 1)
-	for from := 0; from < *clusterEntries; from += entriesEach {
-		path := fmt.Sprintf("%s?from=%d&entries=%d&keys=%d", object, from, entriesEach, *clusterKeys*entriesEach / *clusterEntries)
+	for from := 0; from < clusterEntries; from += entriesEach {
+		path := fmt.Sprintf("%s?from=%d&entries=%d&keys=%d", object, from, entriesEach, clusterKeys*entriesEach/clusterEntries)
 		if a := post(c, 0, path); a.Status != http.StatusOK {
 			t.Fatalf("filling %s gives %d %s", object, a.Status, a.Body)
 		}
@@ -150,7 +150,7 @@ func joinBesideData(t *testing.T, c *stationtest.Cluster) {
 	began := time.Now()
 	m := c.Add(t)
 	stationtest.Until(t, "the new station is ready", func() bool { return c.Request(http.MethodGet, m, "/health/ready", "").Status == http.StatusOK })
-	t.Logf("a station has joined beside %d keys and %d log entries in %v", *clusterKeys, *clusterEntries, time.Since(began).Round(time.Millisecond))
+	t.Logf("a station has joined beside %d keys and %d log entries in %v", clusterKeys, clusterEntries, time.Since(began).Round(time.Millisecond))
 	stationtest.Until(t, "its log says how much it has copied", func() bool {
 		return strings.Contains(m.Logs.String(), "the station has caught up with its peers")
 	})

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -8,13 +10,11 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterImportOfADeletedObject deletes an object and imports it again while a station is away that has it whole. Nothing of what
 // was deleted comes back with that station, and it gets all of the import.
 func TestClusterImportOfADeletedObject(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	for _, part := range []struct {

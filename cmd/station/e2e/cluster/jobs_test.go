@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -7,12 +9,10 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterJobsAreSteered: any station lists the jobs of all objects, and has their homes run them. An import waits on all.
 func TestClusterJobsAreSteered(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
 	home, other := c.Members[0], c.Members[1]

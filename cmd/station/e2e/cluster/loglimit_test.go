@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -6,12 +8,10 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterLogLimit checks that replicas trim their logs, and that one catches up after the home has trimmed past its position.
 func TestClusterLogLimit(t *testing.T) {
-	testenv.Long(t)
 	t.Setenv("STATION_MAX_LOG_SIZE", "65536")
 	const source = `function POST()
 		for _ = 1, 10 do log.info(("x"):rep(1000), { call = tostring(state.incr("entries")) }) end

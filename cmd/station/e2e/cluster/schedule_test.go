@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -9,7 +11,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // ticking writes into its log when it acts.
@@ -51,7 +52,6 @@ func ticks(c *stationtest.Cluster, t *testing.T, m *stationtest.Member, object s
 // TestScheduleGoesOn kills the home of an object that acts each second, and freezes the next one until others have taken over
 // and it wakes up. Only what ran last there may run again, under the same key.
 func TestScheduleGoesOn(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	object := "ticking"

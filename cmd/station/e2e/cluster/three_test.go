@@ -1,7 +1,8 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
-	"flag"
 	"fmt"
 	"net/http"
 	"os"
@@ -17,12 +18,11 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var clusterIncrements = flag.Int("cluster-increments", 300, "increments of TestClusterOfThree, and as many through objects.call")
+var clusterIncrements = testenv.Size(300, 3000) // direct increments, and as many through objects.call
 
 // TestClusterOfThree lets three stations live through much of what happens to a cluster. Each part
 // begins with all of them running.
 func TestClusterOfThree(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	for _, part := range []struct {
@@ -62,7 +62,7 @@ func countTogether(t *testing.T, c *stationtest.Cluster) {
 		c.SaveSource(t, c.Members[0], callers[i], text)
 		c.AwaitSource(t, callers[i], text, 2)
 	}
-	countAt(c, t, counter, callers, first+*clusterIncrements+1)
+	countAt(c, t, counter, callers, first+clusterIncrements+1)
 }
 
 // countAt has 16 clients call objects in turns, each of which counts with the counter: the answers
@@ -70,7 +70,7 @@ func countTogether(t *testing.T, c *stationtest.Cluster) {
 func countAt(c *stationtest.Cluster, t *testing.T, counter string, objects []string, first int) {
 	t.Helper()
 	began := time.Now()
-	answers := make([]int, *clusterIncrements)
+	answers := make([]int, clusterIncrements)
 	var next atomic.Int64
 	var all sync.WaitGroup
 	for range 16 {

@@ -1,10 +1,10 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,12 +17,11 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var clusterTroubles = flag.Int("cluster-troubles", 2, "troubles of TestClusterInTrouble")
+var clusterTroubles = testenv.Size(2, 30) // faults to inject
 
 // TestClusterInTrouble kills, freezes and restarts stations at random while clients count and save.
 // No count is given twice, none is lost, and in the end all stations have the same sources.
 func TestClusterInTrouble(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	var counters []string
@@ -43,10 +42,8 @@ func TestClusterInTrouble(t *testing.T) {
 		all.Wait()
 	})
 	defer end()
-	seed := uint64(time.Now().UnixNano())
-	t.Logf("the seed is %d", seed)
-	r := rand.New(rand.NewPCG(seed, 0))
-	for range *clusterTroubles {
+	r := testenv.Rand(t)
+	for range clusterTroubles {
 		trouble := clusterFaults[r.IntN(len(clusterFaults))]
 		m := c.Members[r.IntN(len(c.Members))]
 		t.Logf("%v %s: %s", time.Now().UTC().Format("15:04:05.000"), m.ID, trouble.name)

@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package cluster_test
 
 import (
@@ -8,12 +10,10 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestClusterOfTwo loses each of two stations, of which one votes.
 func TestClusterOfTwo(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
 	voter, other := c.Members[0], c.Members[1]

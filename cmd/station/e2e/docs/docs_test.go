@@ -1,3 +1,5 @@
+//go:build external
+
 package docs_test
 
 import (
@@ -6,7 +8,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -17,23 +18,16 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// The reference pages.
-var pages = []string{"LUA.md", "HTTP.md"}
-
 // TestDocs follows the reference pages and the recipes, each on a station of its own. A Lua
 // block whose first line names a file is an object, which a command must call, or a module.
 // The lines of any other Lua block run in order, and those that say what they give
 // are held to it. A command gives what the json, http, diff or text block behind it shows.
 func TestDocs(t *testing.T) {
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("the commands of the pages need curl, which is not installed")
-	}
+	testenv.Program(t, "curl")
 	for _, page := range append(pages, "RECIPES.md") {
 		t.Run(page, func(t *testing.T) { follow(t, stationtest.CodeBlocks(t, page)) })
 	}
 }
-
-var scriptName = regexp.MustCompile(`^-- scripts/((?:lib/)?[a-z0-9_]+)\.lua\n`)
 
 func follow(t *testing.T, all []stationtest.CodeBlock) {
 	work, scripts := stationtest.WorkDir(t)
@@ -171,10 +165,6 @@ func checkCommands(t *testing.T, s *stationtest.Station, work string, all []stat
 			list := strings.Split(strings.TrimSpace(b.Text), "\n")
 			for n, line := range list {
 				out := stationtest.Shell(t, work, s.URL, strings.ReplaceAll(line, ":8001", s.URL[strings.LastIndexByte(s.URL, ':'):]))
-				if strings.Contains(out, `"code":"time_limit"`) && i+1 < len(all) && strings.Contains(all[i+1].Text, "steps") && !testenv.All() {
-					t.Logf("%s\nran out of time before it ran out of steps", line)
-					continue // on a busy machine
-				}
 				for end := time.Now().Add(stationtest.Patience); strings.Contains(out, `"code":"time_limit"`) && time.Now().Before(end); { // a busy machine
 					out = stationtest.Shell(t, work, s.URL, strings.ReplaceAll(line, ":8001", s.URL[strings.LastIndexByte(s.URL, ':'):]))
 				}

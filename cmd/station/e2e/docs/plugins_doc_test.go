@@ -1,3 +1,5 @@
+//go:build external
+
 package docs_test
 
 import (
@@ -28,14 +30,9 @@ type newcomer struct {
 // TestPluginsPage follows PLUGINS.md, from nothing to two plugins at work: its
 // commands are run in order, its files are written, and what it shows is what comes.
 func TestPluginsPage(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
-	testenv.Plain(t)
-	for _, tool := range []string{"curl", "openssl"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("the page's commands need %s, which is not installed", tool)
-		}
-	}
+	testenv.Program(t, "curl")
+	testenv.Program(t, "openssl")
 	path, err := stationtest.Binary()
 	if err != nil {
 		t.Fatal(err)
@@ -127,9 +124,6 @@ func (n *newcomer) write(name, text string) {
 	}
 }
 
-// noDownload is how go says that it has no network, or may not write into the module cache.
-var noDownload = regexp.MustCompile(`dial tcp|read-only file system|permission denied`)
-
 // run runs a command where the page is.
 func (n *newcomer) run(line string) {
 	n.t.Helper()
@@ -153,9 +147,6 @@ func (n *newcomer) run(line string) {
 		cmd.Env = append(cmd.Env, "STATION_URL="+n.s.URL)
 	}
 	out, err := cmd.CombinedOutput()
-	if err != nil && line == "go mod tidy" && noDownload.Match(out) {
-		n.t.Skipf("the page's commands need modules that are not in the module cache, and cannot download them here:\n%s", out)
-	}
 	if err != nil {
 		n.t.Fatalf("%s: %v\n%s", line, err, out)
 	}

@@ -1,3 +1,5 @@
+//go:build external
+
 package docs_test
 
 import (
@@ -15,9 +17,7 @@ import (
 // TestReadme follows the README: each command that it prints works and gives what the
 // block behind it shows. TestServe runs the first command, and CI the second.
 func TestReadme(t *testing.T) {
-	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("the README's commands need curl, which is not installed")
-	}
+	testenv.Program(t, "curl")
 	all := stationtest.CodeBlocks(t, "README.md")
 	first, tour := []string{
 		"go run ./cmd/station serve\ngo test ./...\n",
@@ -30,19 +30,13 @@ func TestReadme(t *testing.T) {
 		}
 		tour = tour[1:]
 	}
-	path, err := stationtest.Binary() // as go install builds it
-	if err == nil && testenv.All() {
-		home := t.TempDir()
-		install := exec.Command("go", "install", "./cmd/station")
-		install.Dir, install.Env = stationtest.Root, append(os.Environ(), "GOBIN="+home)
-		if out, err := install.CombinedOutput(); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		path = filepath.Join(home, "station")
+	home := t.TempDir()
+	install := exec.Command("go", "install", "./cmd/station")
+	install.Dir, install.Env = stationtest.Root, append(os.Environ(), "GOBIN="+home)
+	if out, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	path := filepath.Join(home, "station")
 	work := filepath.Join(t.TempDir(), "tour")
 	if out, err := exec.Command(path, "init", work).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -40,7 +40,6 @@ func TestRecipes(t *testing.T) {
 	t.Run("mails", func(t *testing.T) { checkMails(t, s, mails) })
 	t.Run("orders", func(t *testing.T) { checkOrders(t, s) })
 	t.Run("news", func(t *testing.T) { checkNews(t, s) })
-	t.Run("health", func(t *testing.T) { checkHealth(t, s) })
 	s.Shutdown()
 }
 
@@ -245,3 +244,5 @@ func signStandard(t *testing.T, at, body string) map[string]string {
 	return map[string]string{"Webhook-Id": "msg_1", "Webhook-Timestamp": at, "Webhook-Signature": fmt.Sprintf("v1,%s v1,%s",
 		base64.StdEncoding.EncodeToString(stationtest.Signed([]byte("the new secret"), message)), base64.StdEncoding.EncodeToString(stationtest.Signed(key, message)))}
 }
+
+var scriptName = regexp.MustCompile(`^-- scripts/((?:lib/)?[a-z0-9_]+)\.lua\n`)

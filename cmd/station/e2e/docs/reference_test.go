@@ -310,3 +310,6 @@ func statusOf(t *testing.T, code string) int {
 		}
 	}
 }
+
+// The reference pages.
+var pages = []string{"LUA.md", "HTTP.md"}

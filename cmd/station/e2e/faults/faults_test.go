@@ -1,7 +1,8 @@
+//go:build slow || soak
+
 package faults_test
 
 import (
-	"flag"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,7 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var faultRounds = flag.Int("faults", 1, "how often each fault is committed by each plugin, and the kernel killed")
+var faultRounds = testenv.Size(1, 50) // repetitions of each fault
 
 // fault is what goes wrong with a plugin in one round, while clients count. Its
 // run gives when the process was killed, or the fault was over.
@@ -41,7 +42,6 @@ var faults = []fault{
 // within 2 s of the death, no call outlasts its deadline, no acknowledged count is
 // lost or given twice, and no process is left.
 func TestFaults(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	for _, kind := range []string{"storage", "transport"} {
 		for _, f := range faults {
@@ -49,7 +49,7 @@ func TestFaults(t *testing.T) {
 				t.Parallel()
 				b := newBench(t, kind, f.pin)
 				b.begin()
-				for b.round = range *faultRounds {
+				for b.round = range faultRounds {
 					if f.fresh && b.round > 0 {
 						b.restart()
 					} else if !f.fresh {
@@ -205,7 +205,6 @@ func (b *bench) set(fault string) {
 // a call that hangs, or does not start: no process is left, the next start sweeps
 // what lay in the temporary folder, and nothing that was acknowledged is lost.
 func TestKernelKilledInTrouble(t *testing.T) {
-	testenv.Long(t)
 	t.Parallel()
 	for _, kind := range []string{"storage", "transport"} {
 		t.Run(kind, func(t *testing.T) {
@@ -223,7 +222,7 @@ func TestKernelKilledInTrouble(t *testing.T) {
 					killedUntil(b, "plugin does not start")
 				},
 			}
-			for round := range *faultRounds {
+			for round := range faultRounds {
 				if err := b.faults.clear(); err != nil {
 					t.Fatal(err)
 				}

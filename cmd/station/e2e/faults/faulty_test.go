@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/plugins/storage-tsv"
-	"github.com/dbbasic/station/plugins/transport-http"
+	storagetsv "github.com/dbbasic/station/plugins/storage-tsv"
+	transporthttp "github.com/dbbasic/station/plugins/transport-http"
 	"github.com/dbbasic/station/sdk"
 	"github.com/dbbasic/station/sdk/storage"
 	"github.com/dbbasic/station/sdk/transport"

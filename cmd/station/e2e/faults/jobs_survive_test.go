@@ -2,7 +2,6 @@ package faults_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -14,9 +13,9 @@ import (
 )
 
 var (
-	killedJobs = testenv.Count("killed-jobs", 200, 1000, "jobs of TestJobsOutliveKills")
-	jobKills   = testenv.Count("job-kills", 3, 10, "kills of TestJobsOutliveKills")
-	jobsWithin = testenv.Count("jobs-within", 3*time.Second, time.Minute, "time in which the jobs of TestJobsOutliveKills are due")
+	killedJobs = testenv.Size(200, 1000)
+	jobKills   = testenv.Size(3, 10)
+	jobsWithin = testenv.Size(3*time.Second, time.Minute) // all jobs are due within this time
 )
 
 // countingJobs has jobs that count what they have done, and some of them fail at first.
@@ -39,6 +38,7 @@ end`
 // TestJobsOutliveKills kills a station again and again while its jobs run. Each job changes its object once.
 func TestJobsOutliveKills(t *testing.T) {
 	t.Parallel()
+	random := testenv.Rand(t)
 	scripts, data := t.TempDir(), t.TempDir()
 	const objects = 10
 	for i := range objects {
@@ -47,15 +47,15 @@ func TestJobsOutliveKills(t *testing.T) {
 		}
 	}
 	s := stationtest.Launch(t, stationtest.ServeCommand(t, scripts, data))
-	each := killedJobs() / objects
+	each := killedJobs / objects
 	for i := range objects {
 		path := fmt.Sprintf("%s/objects/jobs%d", s.URL, i)
-		if a := stationtest.Send(t, stationtest.NewClient(t), http.MethodPost, path, fmt.Sprintf(`{"jobs":%d,"within":%f}`, each, jobsWithin().Seconds()), map[string]string{"Content-Type": "application/json"}); a.Status != http.StatusNoContent {
+		if a := stationtest.Send(t, stationtest.NewClient(t), http.MethodPost, path, fmt.Sprintf(`{"jobs":%d,"within":%f}`, each, jobsWithin.Seconds()), map[string]string{"Content-Type": "application/json"}); a.Status != http.StatusNoContent {
 			t.Fatal(a)
 		}
 	}
-	for range jobKills() {
-		time.Sleep(rand.N(jobsWithin() / time.Duration(jobKills())))
+	for range jobKills {
+		time.Sleep(time.Duration(random.Int64N(int64(jobsWithin) / int64(jobKills))))
 		s.Kill()
 		s = stationtest.Launch(t, stationtest.ServeCommand(t, scripts, data))
 	}

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"os/exec"
@@ -20,7 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var saveKills = testenv.Count("save-kills", 6, 25, "kills of TestKilledWhilePutting")
+var saveKills = testenv.Size(6, 25)
 
 // saving is a station whose one script is saved while it runs.
 type saving struct {
@@ -93,15 +92,16 @@ func TestSavedIsLive(t *testing.T) {
 // order, numbered without a gap.
 func TestKilledWhileSaving(t *testing.T) {
 	t.Parallel()
+	random := testenv.Rand(t)
 	s := newSaving(t)
 	n := 0
 	for range 5 {
 		s.save(n)
 		s.start()
-		for end := time.Now().Add(time.Duration(200+rand.IntN(300)) * time.Millisecond); time.Now().Before(end); {
+		for end := time.Now().Add(time.Duration(200+random.IntN(300)) * time.Millisecond); time.Now().Before(end); {
 			n++
 			s.save(n)
-			time.Sleep(time.Duration(rand.IntN(250)) * time.Millisecond)
+			time.Sleep(time.Duration(random.IntN(250)) * time.Millisecond)
 		}
 		s.Kill()
 	}
@@ -167,11 +167,12 @@ func (s *saving) holds() (n int, ok bool) {
 // after. Every save that was acknowledged is a version, once.
 func TestKilledWhilePutting(t *testing.T) {
 	t.Parallel()
+	random := testenv.Rand(t)
 	s := newSaving(t)
 	s.save(0)
 	var last, begun atomic.Int64 // the saves that were acknowledged, and that were sent
 	acknowledged := []int{0}
-	for i := range saveKills() {
+	for i := range saveKills {
 		kill := func() { s.Kill() }
 		if i%2 == 0 {
 			s.start()
@@ -189,7 +190,7 @@ func TestKilledWhilePutting(t *testing.T) {
 		var both sync.WaitGroup
 		both.Go(func() {
 			defer close(killed)
-			time.Sleep(time.Duration(20+rand.IntN(60)) * time.Millisecond)
+			time.Sleep(time.Duration(20+random.IntN(60)) * time.Millisecond)
 			kill()
 		})
 		both.Go(func() {
@@ -207,7 +208,7 @@ func TestKilledWhilePutting(t *testing.T) {
 		}
 		both.Wait()
 	}
-	if saveKills()%2 == 0 {
+	if saveKills%2 == 0 {
 		s.start()
 	}
 	stationtest.Until(t, "the storage is there again", func() bool { return s.put(int(begun.Add(1))) })
@@ -271,6 +272,7 @@ func (s *saving) serves() (n int) {
 // acknowledged, or the one that was on its way, and nothing lies beside its file.
 func TestKilledWhileDeleting(t *testing.T) {
 	t.Parallel()
+	random := testenv.Rand(t)
 	s := newSaving(t)
 	s.save(1)
 	n, last, onItsWay := 1, 1, 1 // 0 stands for no object
@@ -287,7 +289,7 @@ func TestKilledWhileDeleting(t *testing.T) {
 		killed := make(chan struct{})
 		go func() {
 			defer close(killed)
-			time.Sleep(time.Duration(10+rand.IntN(60)) * time.Millisecond)
+			time.Sleep(time.Duration(10+random.IntN(60)) * time.Millisecond)
 			s.Kill()
 		}()
 		for last = now; ; last = onItsWay {

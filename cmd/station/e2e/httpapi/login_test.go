@@ -1,8 +1,9 @@
+//go:build slow || soak
+
 package httpapi_test
 
 import (
 	"fmt"
-	"math/rand/v2"
 	"net/http"
 	"path/filepath"
 	"strings"
@@ -30,7 +31,6 @@ var strangers = []struct {
 // TestLoginsDuringAnAttack: while strangers try 40 passwords a second, a member logs in from the browser at home. If the strangers
 // have few addresses, members also log in from new browsers, and pages are as fast as before.
 func TestLoginsDuringAnAttack(t *testing.T) {
-	testenv.Long(t)
 	work, scripts := stationtest.WorkDir(t)
 	const settings = "transport \"http\" {\n  listen = \"127.0.0.1:0\"\n  serves = \"objects\"\n  rate = 0\n}\n"
 	if err := stationtest.WriteNew(filepath.Join(work, "station.hcl"), settings); err != nil {
@@ -86,7 +86,7 @@ func TestLoginsDuringAnAttack(t *testing.T) {
 				slower = append(slower, float64(pageTime(t, site))/float64(before))
 			}
 			t.Logf("during the attack a page takes %.1f times what it took", stationtest.Median(slower))
-			if *stationtest.Strict && stationtest.Median(slower) > slowerPages {
+			if stationtest.Strict && stationtest.Median(slower) > slowerPages {
 				t.Errorf("pages are slower: %.1f", slower)
 			}
 		})
@@ -101,6 +101,7 @@ type attack struct {
 }
 
 func strike(t *testing.T, site string, addresses, names int) *attack {
+	random := testenv.Rand(t)
 	t.Helper()
 	var a attack
 	var all sync.WaitGroup
@@ -114,9 +115,9 @@ func strike(t *testing.T, site string, addresses, names int) *attack {
 			}
 			a.tried.Add(1)
 			all.Go(func() {
-				from, name := rand.IntN(addresses), "ada"
+				from, name := random.IntN(addresses), "ada"
 				if names > 1 {
-					name = fmt.Sprintf("eve%d", rand.IntN(names))
+					name = fmt.Sprintf("eve%d", random.IntN(names))
 				}
 				if stationtest.LogIn(t, site, name, "wrong horse", fmt.Sprintf("10.1.%d.%d", from/250, from%250), "").Status == http.StatusTooManyRequests {
 					a.refused.Add(1)
@@ -143,4 +144,22 @@ func pageTime(t *testing.T, site string) time.Duration {
 		took[i] = time.Since(began)
 	}
 	return stationtest.Median(took)
+}
+
+// TestLoginWithFullState checks that a password is not checked when there is no room to count the attempt.
+func TestLoginWithFullState(t *testing.T) {
+	t.Parallel()
+	s, site, cookie := stationtest.LaunchClub(t)
+	keys := 0
+	for _, batch := range []string{"count=25&size=250000", "count=1&size=250000", "count=1&size=10000", "count=1&size=400", "count=1&size=0"} {
+		for status := http.StatusNoContent; status == http.StatusNoContent; keys++ {
+			status = stationtest.Send(t, stationtest.LoopbackClient(), "POST", site+"/fill", fmt.Sprintf("key=%d-&%s", keys, batch), nil).Status
+		}
+	}
+	wrong := stationtest.LogIn(t, site, "ada", "wrong horse", "192.0.2.1", cookie)
+	correct := stationtest.LogIn(t, site, "ada", "correct horse", "192.0.2.1", cookie)
+	if wrong.Status != http.StatusInternalServerError || correct.Status != wrong.Status {
+		t.Errorf("a wrong password got %s, the correct one %s", wrong, correct)
+	}
+	s.Shutdown()
 }

@@ -80,9 +80,14 @@ const closedScript = `
 function GET() state.set("key", "private") files.put("note", "private") log.info("private") return "private" end
 `
 
-// TestDoor asks for everything as a visitor, directly and through an nginx that has nothing but
-// a proxy_pass: public objects answer, and nothing else does.
+// TestDoor requests every operation as a visitor: public objects respond, and nothing else does.
 func TestDoor(t *testing.T) {
+	checkOperations(t)
+	checkVisitors(t, func(s *stationtest.Station) { visit(t, stationtest.NewClient(t), s.PublicURL) })
+}
+
+// checkVisitors starts a station with a public and a private object, and checks that the requests of send change nothing.
+func checkVisitors(t *testing.T, send func(*stationtest.Station)) {
 	work := t.TempDir()
 	scripts := filepath.Join(work, "scripts")
 	if err := os.Mkdir(scripts, 0o700); err != nil {
@@ -100,12 +105,8 @@ func TestDoor(t *testing.T) {
 	if a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/closed"); a.Body != "private" {
 		t.Fatalf("the operator gets %d %s", a.Status, a.Body)
 	}
-	checkOperations(t)
 	before := visited(s)
-	t.Run("directly", func(t *testing.T) { visit(t, stationtest.NewClient(t), s.PublicURL) })
-	t.Run("nginx", func(t *testing.T) {
-		visit(t, stationtest.ThroughNginx(t, "server { listen 80; location / { proxy_pass "+s.PublicURL+"; } }"), "http://example.com")
-	})
+	send(s)
 	if after := visited(s); after != before {
 		t.Errorf("visitors have changed something:\n%s\nbefore that\n%s", after, before)
 	}

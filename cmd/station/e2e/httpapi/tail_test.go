@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var tailEntries = testenv.Count("tail-entries", 200, 1500, "calls that log while TestTail follows the log")
+var tailEntries = testenv.Size(200, 50_000) // calls that log while TestTail follows the log
 
 const greeterPath = "/objects/tutorial_02_hello_with_logging"
 
@@ -29,7 +29,7 @@ type tailed struct {
 // entry comes exactly once and in the order of the log.
 func TestTail(t *testing.T) {
 	t.Parallel()
-	stationtest.ForEachStorage(t, followUnderLoad)
+	followUnderLoad(t, "storage-tsv", nil)
 }
 
 func followUnderLoad(t *testing.T, program string, flags []string) {
@@ -40,10 +40,10 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 	var mu sync.Mutex
 	acknowledged := map[string]bool{}
 	var writers sync.WaitGroup
-	for w := range *stationtest.Connections {
+	for w := range stationtest.Connections {
 		writers.Go(func() {
 			c := stationtest.NewClient(t)
-			for n := asked.Add(1); n <= int64(tailEntries()) || killed.Load() < 2; n = asked.Add(1) {
+			for n := asked.Add(1); n <= int64(tailEntries) || killed.Load() < 2; n = asked.Add(1) {
 				name := fmt.Sprintf("w%d.%d", w, n)
 				req, err := http.NewRequest(http.MethodGet, s.URL+greeterPath, nil)
 				if err != nil {
@@ -64,7 +64,7 @@ func followUnderLoad(t *testing.T, program string, flags []string) {
 		})
 	}
 	for i, victim := range []string{program, "transport-http"} {
-		stationtest.Until(t, "the load is under way", func() bool { return asked.Load() > int64((i+1)*tailEntries()/4) })
+		stationtest.Until(t, "the load is under way", func() bool { return asked.Load() > int64((i+1)*tailEntries/4) })
 		pid := s.Plugins()[victim]
 		if pid == 0 {
 			t.Fatalf("%s does not run", victim)

@@ -15,27 +15,18 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 	"github.com/dbbasic/station/scripts"
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var (
-	tryCount = testenv.Count("tries", 20, 200, "random calls of TestTries")
-	trySeed  = testenv.Count[int64]("tries-seed", 0, 0, "that TestTries begins with; 0 for one by chance")
-)
+var tryCount = testenv.Size(20, 200) // random calls in TestTries
 
 // TestTries makes random calls of the bundled objects, and of drafts of them, first as a try and then for real. The try
 // changes nothing that anybody can see, and says what the real call answers and changes.
 func TestTries(t *testing.T) {
 	t.Parallel()
-	seed := trySeed()
-	if seed == 0 {
-		seed = time.Now().UnixNano()
-	}
-	t.Logf("the seed is %d", seed)
 	folder := t.TempDir()
 	if err := os.CopyFS(folder, scripts.Files); err != nil {
 		t.Fatal(err)
@@ -52,13 +43,13 @@ func TestTries(t *testing.T) {
 	cmd.Args = append(cmd.Args, "--config", config)
 	cmd.Args = append(cmd.Args, "--no-jobs") // else they would run between two looks at the station
 	s := stationtest.Launch(t, cmd)
-	v := &tries{Station: s, data: data, chance: rand.New(rand.NewPCG(uint64(seed), 0)), client: stationtest.LoopbackClient(), known: map[string]string{}, keys: map[string]string{}}
+	v := &tries{Station: s, data: data, chance: testenv.Rand(t), client: stationtest.LoopbackClient(), known: map[string]string{}, keys: map[string]string{}}
 	v.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	transport, _ := v.client.Transport.(*http.Transport)
 	transport.DisableCompression, transport.DisableKeepAlives = true, false
 	t.Cleanup(transport.CloseIdleConnections)
 	v.all = v.objects()
-	for n := range tryCount() {
+	for n := range tryCount {
 		v.compare(n, v.next())
 		if t.Failed() {
 			break

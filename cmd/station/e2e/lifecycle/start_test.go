@@ -2,16 +2,11 @@ package lifecycle_test
 
 import (
 	"fmt"
-	"net/http"
 	"os"
 	"path/filepath"
-	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // manyScripts makes a folder of so many objects that their first start takes a while.
@@ -48,37 +43,5 @@ func TestStopWhileStarting(t *testing.T) {
 	storageOf(t, r)
 	if err := r.Stop(); err != nil {
 		t.Errorf("%v:\n%s", err, r.Logs)
-	}
-}
-
-// TestStorageKilledWhileStarting: a storage that dies while objects are brought
-// into service is waited for.
-func TestStorageKilledWhileStarting(t *testing.T) {
-	testenv.Long(t)
-	data := t.TempDir()
-	r, ready, err := stationtest.Spawn(stationtest.ServeCommand(t, manyScripts(t), data))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(r.Kill)
-	stationtest.Until(t, "the storage has a script", func() bool {
-		journal, err := os.ReadFile(filepath.Join(data, "journal", "000001.tsv"))
-		return err == nil && strings.Contains(string(journal), "function GET")
-	})
-	if err := syscall.Kill(storageOf(t, r), syscall.SIGKILL); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case url := <-ready:
-		if a := stationtest.Get(t.Context(), stationtest.NewClient(t), url+"/objects/o1499"); a.Status != http.StatusOK || a.Count != 1499 {
-			t.Errorf("the last object gives %d %s", a.Status, a.Body)
-		}
-	case <-r.Done:
-		t.Errorf("the station ended:\n%s", r.Logs)
-	case <-time.After(2 * stationtest.Patience):
-		t.Errorf("the station was not ready:\n%s", r.Logs)
-	}
-	if !strings.Contains(r.Logs.String(), "plugin is down") {
-		t.Log("the storage was killed too late to be missed")
 	}
 }

@@ -3,7 +3,6 @@ package lifecycle_test
 import (
 	"bufio"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net"
@@ -23,7 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-var terms = flag.Int("terms", 1, "rounds of TestTermUnderLoad")
+var terms = testenv.Size(1, 50) // rounds of TestTermUnderLoad
 
 // termScripts are the objects of TestTermUnderLoad: each call leaves its key in
 // the state.
@@ -48,19 +47,6 @@ var termClients = []struct {
 	kept   bool // one connection for all calls
 }{
 	{40, "quick", true}, {16, "quick", false}, {1, "slow_1", true}, {1, "slow_2", false}, {1, "slow_3", true}, {5, "upload", true},
-}
-
-// TestTermUnderLoad ends a station in the midst of calls. Whoever gets an answer
-// gets all of it, and it is no refusal by the station; what was answered is
-// stored, and what was not has not happened.
-func TestTermUnderLoad(t *testing.T) {
-	testenv.Long(t)
-	for round := 1; round <= *terms; round++ {
-		termUnderLoad(t)
-		if t.Failed() {
-			t.Fatalf("in round %d", round)
-		}
-	}
 }
 
 func termUnderLoad(t *testing.T) {

@@ -3,7 +3,6 @@ package limits_test
 import (
 	"archive/tar"
 	"bytes"
-	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
@@ -12,12 +11,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // awkward is an object with something awkward in every field.
@@ -53,52 +50,6 @@ func parts(t *testing.T, archive []byte) map[string]string {
 		}
 	}
 	return all
-}
-
-// TestArchives takes an object from a station on tsv to one on bolt and back, under
-// other names: it is the same everywhere, and goes on.
-func TestArchives(t *testing.T) {
-	testenv.Long(t)
-	work, scripts := stationtest.WorkDir(t)
-	other, _ := stationtest.WorkDir(t)
-	if err := errors.Join(
-		os.WriteFile(filepath.Join(scripts, "awkward.lua"), []byte(awkward), 0o600),
-		os.WriteFile(filepath.Join(other, "station.hcl"), []byte(stationtest.BoltConfig(t)), 0o600),
-	); err != nil {
-		t.Fatal(err)
-	}
-	onTSV, onBolt := stationtest.LaunchIn(t, work), stationtest.LaunchIn(t, other)
-	text, err := json.Marshal(map[string]string{"code": awkward + "\r\n-- ü\ttwo", "author": "ü\t\\", "message": "line 1\nline 2\t"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	onTSV.Exchange(http.MethodPut, "/objects/awkward?source=true", bytes.NewReader(text), 0, "Content-Type", "application/json")
-	onTSV.Fetch(http.MethodPost, "/objects/awkward", nil, http.StatusNoContent)
-	onTSV.Fetch(http.MethodDelete, "/objects/awkward", nil, http.StatusNoContent)
-	first := onTSV.Fetch(http.MethodGet, "/objects/awkward?export=true", nil, http.StatusOK)
-	onBolt.Fetch(http.MethodPut, "/objects/moved?import=true", bytes.NewReader(first), http.StatusOK)
-	second := onBolt.Fetch(http.MethodGet, "/objects/moved?export=true", nil, http.StatusOK)
-	onTSV.Fetch(http.MethodPut, "/objects/back?import=true", bytes.NewReader(second), http.StatusOK)
-	third := onTSV.Fetch(http.MethodGet, "/objects/back?export=true", nil, http.StatusOK)
-	want := parts(t, first)
-	if len(want) < 8 {
-		t.Fatalf("the archive has the parts %v", want)
-	}
-	for name, got := range map[string][]byte{"on bolt": second, "on tsv again": third} {
-		if d := cmp.Diff(want, parts(t, got)); d != "" {
-			t.Errorf("the object %s (-exported +then):\n%s", name, d)
-		}
-	}
-	for s, object := range map[*stationtest.Station]string{onTSV: "back", onBolt: "moved"} {
-		if got := s.Fetch(http.MethodGet, "/objects/"+object, nil, http.StatusOK); string(got) != "0.1" {
-			t.Errorf("%s answers %q", object, got)
-		}
-		s.Fetch(http.MethodPost, "/objects/"+object, nil, http.StatusNoContent)
-		s.Fetch(http.MethodPut, "/objects/"+object+"?import=true", bytes.NewReader(first), http.StatusConflict)
-		s.Fetch(http.MethodPut, "/objects/cut?import=true", bytes.NewReader(first[:len(first)/2]), http.StatusBadRequest)
-		s.Fetch(http.MethodGet, "/objects/cut", nil, http.StatusNotFound)
-		s.Shutdown()
-	}
 }
 
 // TestImportKilled kills the storage, then the kernel, in the middle of an import:
@@ -186,34 +137,4 @@ func importRuns(s *stationtest.Station, c *http.Client, object string) bool {
 	defer func() { _ = res.Body.Close() }() // it is read to its end
 	b, err := io.ReadAll(res.Body)
 	return err == nil && strings.Contains(string(b), "import_in_progress")
-}
-
-// TestLargeArchive exports an object with ten large files into an import of the same
-// station. No process holds what passes through it.
-func TestLargeArchive(t *testing.T) {
-	testenv.Plain(t)
-	testenv.Long(t)
-	work, scripts := stationtest.WorkDir(t)
-	if err := os.WriteFile(filepath.Join(scripts, "large.lua"), []byte("function GET() end"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	s := stationtest.LaunchIn(t, work)
-	move := func(to string) {
-		res, err := stationtest.NewClient(t).Get(s.URL + "/objects/large?export=true")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer func() { _ = res.Body.Close() }() // it is read to its end
-		s.Exchange(http.MethodPut, "/objects/"+to+"?import=true", res.Body, 0)
-	}
-	putTen(s, "large", 1<<20) // settles what grows once
-	move("settled")
-	putTen(s, "large", *eachFile)
-	before, peaks := memoryOf(s), resetPeaks(s)
-	began := time.Now()
-	move("moved")
-	t.Logf("%d MiB out and in again took %v", 10**eachFile>>20, time.Since(began).Round(time.Millisecond))
-	checkGrowth(s, "an archive", before, peaks())
-	readTen(s, "moved", *eachFile)
-	s.Shutdown()
 }

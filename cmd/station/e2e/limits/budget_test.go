@@ -1,3 +1,5 @@
+//go:build slow || soak
+
 package limits_test
 
 import (
@@ -9,7 +11,6 @@ import (
 	"testing"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // keeperSource keeps 28 MiB from its first call on, and holds them busily for as
@@ -28,8 +29,6 @@ end
 // them allows: some are refused, which the others do not notice. Once they rest,
 // what they keep is in nobody's way.
 func TestStationMemory(t *testing.T) {
-	testenv.Plain(t)
-	testenv.Long(t)
 	const keepers = 16
 	work, folder := stationtest.WorkDir(t)
 	name := func(i int) string { return fmt.Sprintf("keeper_%d", i) }
@@ -56,7 +55,7 @@ func TestStationMemory(t *testing.T) {
 				held++
 			case a.status == http.StatusTooManyRequests && a.code == "station_memory" && a.retryAfter != "":
 				refused++
-			case !*stationtest.Strict && a.code == "time_limit" && a.took >= callTime: // on a busy machine
+			case !stationtest.Strict && a.code == "time_limit" && a.took >= callTime: // on a busy machine
 				t.Logf("%s: %d %s", name(i), a.status, a.body)
 			default:
 				t.Errorf("%s: %d %s after %v; want 28, or a 429 with station_memory and Retry-After", name(i), a.status, a.body, a.took)
@@ -65,7 +64,7 @@ func TestStationMemory(t *testing.T) {
 		if held >= 2 && refused >= 2 {
 			break
 		}
-		if tries == 5 || *stationtest.Strict { // a busy machine may have run too few of them at once
+		if tries == 5 || stationtest.Strict { // a busy machine may have run too few of them at once
 			t.Errorf("%d calls got their memory and %d were refused it; want some of both", held, refused)
 			break
 		}

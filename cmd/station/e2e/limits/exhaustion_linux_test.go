@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 const exhaustionScript = `object.access = "public"
@@ -51,7 +50,6 @@ func peakGrowth(s *stationtest.Station, f func()) int64 {
 
 // TestAnonymousRequestMemory sends the most expensive requests that we know, each to a fresh station with default settings.
 func TestAnonymousRequestMemory(t *testing.T) {
-	testenv.Plain(t)
 	const (
 		mib       = 1 << 20
 		jsonType  = "application/json"
@@ -106,7 +104,6 @@ func TestAnonymousRequestMemory(t *testing.T) {
 // TestGreedyClient has one address hold all the downloads, uploads and connections that it can get.
 // Another address and the operator must still be served.
 func TestGreedyClient(t *testing.T) {
-	testenv.Plain(t)
 	const (
 		maxConnections = 1000 // below the default, to stay within common descriptor limits
 		batch          = 50

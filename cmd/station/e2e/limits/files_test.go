@@ -3,7 +3,6 @@ package limits_test
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -19,7 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var fileSize = flag.Int64("file-size", 8<<20, "bytes of the file that TestLargeFile uploads and reads")
+var fileSize = testenv.Size(int64(8<<20), 100<<20) // bytes in the file of TestLargeFile
 
 // flatMemory is how much the memory of a process may grow while a large file
 // passes through it. The buffers of gRPC and HTTP, and the garbage of chunks,
@@ -28,7 +27,6 @@ const flatMemory = 48 << 20
 
 // TestLargeFile uploads a file and reads it back. No process holds it meanwhile.
 func TestLargeFile(t *testing.T) {
-	testenv.Plain(t)
 	work, scripts := stationtest.WorkDir(t)
 	const source = `
 function POST(request, call) return { hash = files.put("large", call.files.f).hash } end
@@ -69,7 +67,7 @@ function GET() return files.response("large") end`
 		}
 	}()
 	began := time.Now()
-	sent := sendLarge(s, *fileSize)
+	sent := sendLarge(s, fileSize)
 	up := time.Since(began)
 	began = time.Now()
 	got := readLarge(s)
@@ -82,11 +80,11 @@ function GET() return files.response("large") end`
 	for name := range watched {
 		grew := peaks[name].Load() - before[name]
 		t.Logf("%s: %d KiB before, %d KiB more at most", name, before[name]>>10, grew>>10)
-		if *stationtest.Strict && grew > flatMemory {
-			t.Errorf("%s grew by %d KiB while a file of %d KiB passed through it", name, grew>>10, *fileSize>>10)
+		if stationtest.Strict && grew > flatMemory {
+			t.Errorf("%s grew by %d KiB while a file of %d KiB passed through it", name, grew>>10, fileSize>>10)
 		}
 	}
-	t.Logf("%d MiB up in %v, down in %v", *fileSize>>20, up.Round(time.Millisecond), down.Round(time.Millisecond))
+	t.Logf("%d MiB up in %v, down in %v", fileSize>>20, up.Round(time.Millisecond), down.Round(time.Millisecond))
 	s.Shutdown()
 }
 

@@ -1,9 +1,10 @@
+//go:build slow || soak
+
 package limits_test
 
 import (
 	"crypto/sha256"
 	"encoding/hex"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -18,7 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var eachFile = flag.Int64("each-file", 1600<<10, "bytes of each of the ten files of TestTenFiles")
+var eachFile = testenv.Size(int64(1600<<10), 100<<20) // bytes in each of the ten files
 
 // streamMemory is how much a process may grow while 1 GiB passes through it.
 const streamMemory = 32 << 20
@@ -26,8 +27,6 @@ const streamMemory = 32 << 20
 // TestTenFiles sends ten files in one form, and again each by itself, and reads all of
 // them, whole and in part. No process holds what passes through it.
 func TestTenFiles(t *testing.T) {
-	testenv.Plain(t)
-	testenv.Long(t)
 	work, scripts := stationtest.WorkDir(t)
 	const source = `function POST(request, call) for _, f in pairs(call.files) do files.put(f.name, f) end end`
 	for _, name := range []string{"ten_formed", "ten_put"} {
@@ -51,8 +50,8 @@ func TestTenFiles(t *testing.T) {
 		{"the files of the form", readTen, "ten_formed"}, {"the files of PUT", readTen, "ten_put"},
 	} {
 		began := time.Now()
-		pass.run(s, pass.of, *eachFile)
-		t.Logf("%s, %d MiB each, took %v", pass.what, *eachFile>>20, time.Since(began).Round(time.Millisecond))
+		pass.run(s, pass.of, eachFile)
+		t.Logf("%s, %d MiB each, took %v", pass.what, eachFile>>20, time.Since(began).Round(time.Millisecond))
 		checkGrowth(s, pass.what, before, peaks())
 	}
 	s.Shutdown()
@@ -63,29 +62,9 @@ func checkGrowth(s *stationtest.Station, what string, before, peaks memories) {
 	s.T.Helper()
 	for name, peak := range peaks {
 		s.T.Logf("  %s: %d KiB before, %d KiB more at most", name, before[name]>>10, (peak-before[name])>>10)
-		if *stationtest.Strict && peak-before[name] > streamMemory {
+		if stationtest.Strict && peak-before[name] > streamMemory {
 			s.T.Errorf("%s: %s grew by %d KiB", what, name, (peak-before[name])>>10)
 		}
-	}
-}
-
-// resetPeaks forgets what processes had in memory at most; peaks gives it from then on,
-// nothing where the system does not say.
-func resetPeaks(s *stationtest.Station) (peaks func() memories) {
-	s.T.Helper()
-	pids := s.PIDs()
-	for name, pid := range pids {
-		if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0); err != nil {
-			s.T.Logf("the peak of %s cannot be reset: %v", name, err)
-			return func() memories { return nil }
-		}
-	}
-	return func() memories {
-		m := memories{}
-		for name, pid := range pids {
-			m[name] = highWater(pid)
-		}
-		return m
 	}
 }
 

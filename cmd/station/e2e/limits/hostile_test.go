@@ -1,11 +1,11 @@
+//go:build slow || soak
+
 package limits_test
 
 import (
 	"encoding/json"
-	"flag"
 	"io"
 	"maps"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -21,10 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var (
-	hostiles    = flag.Int("hostile", 6, "scripts of TestHostileStation and TestNearStation, drawn; 0 for all")
-	hostileSeed = flag.Uint64("hostile-seed", 0, "of the draw, 0 for another one each time")
-)
+var hostiles = testenv.Size(6, 0) // scripts per test; 0 means all
 
 // What a station promises while scripts attack it, and afterwards.
 const (
@@ -40,8 +37,6 @@ const (
 // time. Each ends in time, with the error of the limit that it broke, and leaves
 // nothing in its state; hello is answered meanwhile, and no process ends.
 func TestHostileStation(t *testing.T) {
-	testenv.Plain(t)
-	testenv.Long(t)
 	attacks, _ := hostileScripts(t)
 	scripts := drawn(t, attacks)
 	s, before := startAmong(t, scripts)
@@ -54,7 +49,7 @@ func TestHostileStation(t *testing.T) {
 	together := attack(s, scripts, attackers)
 	together.report(t, "16 at a time")
 	slow = max(slow, hello.lap(t, "while 16 scripts attack at a time"))
-	if *stationtest.Strict {
+	if stationtest.Strict {
 		if alone.late+alone.refused > 0 {
 			t.Errorf("of the attacks that were alone %d found no time and %d no memory", alone.late, alone.refused)
 		}
@@ -71,10 +66,10 @@ func TestHostileStation(t *testing.T) {
 
 	after, peak := memoryOf(s), memory.end()
 	t.Logf("memory of all processes: %d MiB before, %d MiB at most, %d MiB at the end %v", before.sum()>>20, peak>>20, after.sum()>>20, after)
-	if more := after.sum() - before.sum(); *stationtest.Strict && more > afterLimit {
+	if more := after.sum() - before.sum(); stationtest.Strict && more > afterLimit {
 		t.Errorf("%v after the last attack the station takes %d MiB more than before the first", afterTime, more>>20)
 	}
-	if *stationtest.Strict && peak > peakLimit {
+	if stationtest.Strict && peak > peakLimit {
 		t.Errorf("the station took %d MiB", peak>>20)
 	}
 	if got := s.Plugins(); !maps.Equal(got, pids) {
@@ -91,7 +86,6 @@ func TestHostileStation(t *testing.T) {
 
 // TestNearStation: what stays just below each limit succeeds through a station too.
 func TestNearStation(t *testing.T) {
-	testenv.Long(t)
 	_, near := hostileScripts(t)
 	scripts := drawn(t, near)
 	s, _ := startAmong(t, scripts)
@@ -102,7 +96,7 @@ func TestNearStation(t *testing.T) {
 		took = append(took, a.took)
 		switch {
 		case a.status == http.StatusOK:
-		case !*stationtest.Strict && a.code == "time_limit" && a.took >= callTime: // on a busy machine
+		case !stationtest.Strict && a.code == "time_limit" && a.took >= callTime: // on a busy machine
 			t.Logf("%s: %d %s", script.Name, a.status, a.body)
 		default:
 			t.Errorf("%s: %d %.300s; want 200", script.Name, a.status, a.body)
@@ -112,19 +106,14 @@ func TestNearStation(t *testing.T) {
 	s.Shutdown()
 }
 
-// drawn gives the scripts that the flags ask for.
+// drawn returns a fixed selection of the scripts, or all of them in a soak run. The tests of luahost always run all.
 func drawn(t *testing.T, all []hostileScript) []hostileScript {
 	t.Helper()
-	if *hostiles == 0 {
+	if hostiles == 0 {
 		return all
 	}
-	seed := *hostileSeed
-	if seed == 0 {
-		seed = rand.Uint64()
-	}
-	t.Logf("-hostile-seed %d", seed)
-	rand.New(rand.NewPCG(seed, 0)).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
-	return all[:min(*hostiles, len(all))]
+	testenv.Rand(t).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	return all[:min(hostiles, len(all))]
 }
 
 // startAmong starts a station with the bundled scripts and these, and gives what
@@ -268,7 +257,7 @@ func (r *attacks) add(t *testing.T, script hostileScript, a asked) {
 		t.Errorf("%s: the status of %s is %d, want %d", script.Name, a.code, a.status, status)
 	}
 	slack := attackSlack
-	if !*stationtest.Strict {
+	if !stationtest.Strict {
 		slack *= 20 // on a busy machine
 	}
 	if a.took > callTime+slack {

@@ -1,9 +1,10 @@
+//go:build slow || soak
+
 package limits_test
 
 import (
 	"bufio"
 	"context"
-	"flag"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -21,7 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-var slowConnections = flag.Int("slow", 40, "connections of each kind in TestSlowConnections")
+var slowConnections = testenv.Size(40, 500) // connections of each kind
 
 // What holds while connections are slow.
 const (
@@ -47,13 +48,12 @@ var slowKinds = []struct {
 
 // halfBody is what the clients of the second kind send of their bodies at once. All of them
 // together stay below what a station has room for.
-func halfBody() string { return strings.Repeat("x", min(4_000_000, 800_000_000 / *slowConnections)) }
+func halfBody() string { return strings.Repeat("x", min(4_000_000, 800_000_000/slowConnections)) }
 
 // TestSlowConnections: clients that take their time do not take that of others, and
-// all that they held is free afterwards. With -strict it waits until the station has
+// all that they held is free afterwards. With the soak tag it waits until the station has
 // closed all their connections, else they give up.
 func TestSlowConnections(t *testing.T) {
-	testenv.Long(t)
 	work, scripts := stationtest.WorkDir(t)
 	const source = `local long = string.rep("x", 1048576 - 64)
 function GET() return long end`
@@ -74,7 +74,7 @@ function GET() return long end`
 	var all sync.WaitGroup
 	var answers atomic.Int64
 	for kind := range slowKinds {
-		for range *slowConnections {
+		for range slowConnections {
 			all.Go(func() {
 				if err := beSlow(clients, strings.TrimPrefix(s.URL, "http://"), kind, &answers); err != nil {
 					t.Error(err)
@@ -84,25 +84,25 @@ function GET() return long end`
 	}
 	if handles != nil {
 		stationtest.Until(t, "the connections are open", func() bool {
-			return stationtest.OpenFiles(pids)["transport-http"] >= handles["transport-http"]+3**slowConnections
+			return stationtest.OpenFiles(pids)["transport-http"] >= handles["transport-http"]+3*slowConnections
 		})
 	}
 	stationtest.Until(t, "the calls among them are over", func() bool { return stationtest.Get(t.Context(), c, s.URL+"/objects/long").Status == http.StatusOK })
-	burst := round(s, c, func() bool { return answers.Load() < int64(*slowConnections) && !t.Failed() })
+	burst := round(s, c, func() bool { return answers.Load() < int64(slowConnections) && !t.Failed() })
 	over := time.Now()
 	meanwhile, worst := latency(s, c)
-	t.Logf("%d slow connections of each kind: other callers' p99 was %v, is %v, and was %v while answers left", *slowConnections, before, meanwhile, burst)
-	if *stationtest.Strict && meanwhile > slowTimes*before {
+	t.Logf("%d slow connections of each kind: other callers' p99 was %v, is %v, and was %v while answers left", slowConnections, before, meanwhile, burst)
+	if stationtest.Strict && meanwhile > slowTimes*before {
 		t.Errorf("the p99 of other callers went from %v to %v", before, meanwhile)
 	}
 	most := 5 * time.Second // whoever waited for a slow client would wait for 10 s
-	if *stationtest.Strict {
+	if stationtest.Strict {
 		most = slowWorst
 	}
 	if worst = max(worst, burst); worst > most {
 		t.Errorf("the p99 of other callers was %v in the worst round", worst)
 	}
-	if *stationtest.Strict && handles != nil {
+	if stationtest.Strict && handles != nil {
 		open := func() bool { return stationtest.OpenFiles(pids)["transport-http"] > handles["transport-http"]+2 }
 		for open() && time.Since(over) < 2*slowest {
 			time.Sleep(100 * time.Millisecond)
@@ -114,7 +114,7 @@ function GET() return long end`
 	for name, bytes := range memoryOf(s) {
 		peak := max(highWater(s.PIDs()[name]), bytes)
 		t.Logf("%s: %d MiB before, %d MiB at most", name, memory[name]>>20, peak>>20)
-		if peak > memory[name]+slowMemory+slowMore*int64(max(0, *slowConnections-40)) {
+		if peak > memory[name]+slowMemory+slowMore*int64(max(0, slowConnections-40)) {
 			t.Errorf("%s grew from %d MiB to %d MiB", name, memory[name]>>20, peak>>20)
 		}
 	}
@@ -183,7 +183,7 @@ func beSlow(ctx context.Context, addr string, kind int, answers *atomic.Int64) e
 	}
 }
 
-// latency gives the p99 of three rounds: the middle one and the most. With -strict each slow
+// latency gives the p99 of three rounds: the middle one and the most. With the soak tag each slow
 // client sends or reads once in each.
 func latency(s *stationtest.Station, c *http.Client) (middle, worst time.Duration) {
 	s.T.Helper()
@@ -195,12 +195,12 @@ func latency(s *stationtest.Station, c *http.Client) (middle, worst time.Duratio
 	return stationtest.Median(rounds), slices.Max(rounds)
 }
 
-// round calls hello 100 times, with -strict for a second, and then as long as more says
+// round calls hello 100 times, with the soak tag for a second, and then as long as more says
 // so. It gives the 99th of 100 latencies.
 func round(s *stationtest.Station, c *http.Client, more func() bool) time.Duration {
 	s.T.Helper()
 	var took []time.Duration
-	for start := time.Now(); len(took) < 100 || *stationtest.Strict && time.Since(start) < time.Second || more(); {
+	for start := time.Now(); len(took) < 100 || stationtest.Strict && time.Since(start) < time.Second || more(); {
 		began := time.Now()
 		if a := stationtest.Get(s.T.Context(), c, s.URL+stationtest.HelloPath); a.Status != http.StatusOK {
 			s.T.Fatalf("hello gave %d %s", a.Status, a.Body)

@@ -175,3 +175,23 @@ func highWater(pid int) int64 {
 	}
 	return 0
 }
+
+// resetPeaks forgets what processes had in memory at most; peaks gives it from then on,
+// nothing where the system does not say.
+func resetPeaks(s *stationtest.Station) (peaks func() memories) {
+	s.T.Helper()
+	pids := s.PIDs()
+	for name, pid := range pids {
+		if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0); err != nil {
+			s.T.Logf("the peak of %s cannot be reset: %v", name, err)
+			return func() memories { return nil }
+		}
+	}
+	return func() memories {
+		m := memories{}
+		for name, pid := range pids {
+			m[name] = highWater(pid)
+		}
+		return m
+	}
+}

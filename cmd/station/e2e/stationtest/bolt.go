@@ -1,6 +1,7 @@
 package stationtest
 
 import (
+	"path/filepath"
 	"strconv"
 	"sync"
 	"testing"
@@ -14,7 +15,7 @@ func BoltConfigText() (string, error) {
 	return "storage \"bolt\" {\n  program = " + strconv.Quote(program) + "\n}\n", err
 }
 
-// BoltConfig is boltText for a test.
+// BoltConfig is like BoltConfigText, but fails the test on an error.
 func BoltConfig(t *testing.T) string {
 	t.Helper()
 	text, err := BoltConfigText()
@@ -22,4 +23,14 @@ func BoltConfig(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return text
+}
+
+// BoltFlags returns the flags that make a station use the example storage plugin.
+func BoltFlags(t *testing.T) []string {
+	t.Helper()
+	config := filepath.Join(t.TempDir(), "station.hcl")
+	if err := WriteNew(config, BoltConfig(t)); err != nil {
+		t.Fatal(err)
+	}
+	return []string{"--config", config}
 }

@@ -1,27 +1,5 @@
 package stationtest
 
-import (
-	"os"
-	"path/filepath"
-	"testing"
-
-	"github.com/dbbasic/station/sdk/testenv"
-)
-
-// ForEachStorage runs a test with each storage: its program, and the flags of a station
-// that uses it.
-func ForEachStorage(t *testing.T, test func(t *testing.T, program string, flags []string)) {
-	t.Run("tsv", func(t *testing.T) { test(t, "storage-tsv", nil) })
-	t.Run("bolt", func(t *testing.T) {
-		testenv.Long(t)
-		config := filepath.Join(t.TempDir(), "station.hcl")
-		if err := os.WriteFile(config, []byte(BoltConfig(t)), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		test(t, "storage-bolt", []string{"--config", config})
-	})
-}
-
 // HasRunningCall reports whether a call of an object runs.
 func (s *Station) HasRunningCall(object string) bool {
 	s.T.Helper()

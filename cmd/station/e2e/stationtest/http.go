@@ -18,6 +18,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // Fetch makes a request and gives what came.
@@ -138,10 +140,7 @@ func RunProxy(t *testing.T, cmd *exec.Cmd) {
 // whatever their host is. Ports 80 and 443 are sockets in a folder, so X-Test-Client says which address a request comes from.
 func ThroughNginx(t *testing.T, servers string) *http.Client {
 	t.Helper()
-	path, err := exec.LookPath("nginx")
-	if err != nil {
-		t.Skip("nginx is not installed")
-	}
+	path := testenv.Program(t, "nginx")
 	work, err := os.MkdirTemp("", "nginx-") // a socket's path must be short
 	if err != nil {
 		t.Fatal(err)

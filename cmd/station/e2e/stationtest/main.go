@@ -4,12 +4,13 @@ package stationtest
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // Root is the top directory of the checkout. Main sets it.
@@ -44,18 +45,10 @@ func Helper(name string, fn func() error) {
 func Main(m *testing.M) {
 	for _, v := range os.Environ() {
 		name, _, _ := strings.Cut(v, "=")
-		if !strings.HasPrefix(name, "STATION_") || name == "STATION_TESTS" {
+		if !strings.HasPrefix(name, "STATION_") {
 			continue
 		}
 		if err := os.Unsetenv(name); err != nil {
-			panic(err)
-		}
-	}
-	flag.Parse()
-	given := *Strict
-	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "test.parallel" })
-	if !given { // parallel tests mostly wait for other processes
-		if err := flag.Set("test.parallel", "6"); err != nil {
 			panic(err)
 		}
 	}
@@ -68,7 +61,7 @@ func Main(m *testing.M) {
 	if err != nil {
 		panic(err)
 	}
-	code := m.Run()
+	code := testenv.Main(m, testenv.Size(6, 1)) // tests mostly wait for other processes, but soak tests measure time
 	if err := os.RemoveAll(buildDir); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -32,12 +31,13 @@ func ServeCommand(t *testing.T, scripts, data string) *exec.Cmd {
 	return exec.Command(path, "serve", "--data", data, "--scripts", scripts, "--listen", "127.0.0.1:0")
 }
 
-// The counts of the tests below; make soak runs more.
-var (
-	Connections = flag.Int("connections", 64, "connections under load")
-	Strict      = flag.Bool("strict", false, "hold the time limits of restarts, which a busy machine may miss")
-)
+// Connections is the number of concurrent connections in tests that generate load.
+const Connections = 64
 
+// Strict reports whether tests enforce limits on time and memory. Only soak runs do, because those limits need an idle machine.
+const Strict = testenv.Soak
+
+// Patience is how long a test waits for something that must happen.
 const Patience = testenv.Patience
 
 // BundledScripts is a folder with the bundled scripts and nothing else: people who have tried
@@ -288,7 +288,7 @@ func Backoff(since time.Time) {
 func Within(t *testing.T, what string, took, limit time.Duration) {
 	t.Helper()
 	t.Logf("%s: %v", what, took.Round(time.Millisecond))
-	if *Strict && took > limit {
+	if Strict && took > limit {
 		t.Errorf("%s took %v, more than %v", what, took, limit)
 	}
 }

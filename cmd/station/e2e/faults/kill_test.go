@@ -2,7 +2,6 @@ package faults_test
 
 import (
 	"context"
-	"flag"
 	"maps"
 	"net/http"
 	"os"
@@ -67,14 +66,14 @@ func TestServe(t *testing.T) {
 
 // TestIncrements counts from many connections at once: no increment is lost
 // and none is answered twice.
-func TestIncrements(t *testing.T) { stationtest.ForEachStorage(t, countIncrements) }
+func TestIncrements(t *testing.T) { countIncrements(t, nil) }
 
-func countIncrements(t *testing.T, _ string, flags []string) {
+func countIncrements(t *testing.T, flags []string) {
 	s := stationtest.Start(t, t.TempDir(), flags...)
 	var n atomic.Int64
 	began := time.Now()
-	all := runLoad(s, func() bool { return n.Add(1) <= int64(increments()) })
-	t.Logf("%d increments over %d connections in %v", len(all), *stationtest.Connections, time.Since(began).Round(time.Millisecond))
+	all := runLoad(s, func() bool { return n.Add(1) <= int64(increments) })
+	t.Logf("%d increments over %d connections in %v", len(all), stationtest.Connections, time.Since(began).Round(time.Millisecond))
 	seen := map[int]bool{}
 	for _, a := range all {
 		if a.Status != http.StatusOK || seen[a.Count] {
@@ -82,20 +81,20 @@ func countIncrements(t *testing.T, _ string, flags []string) {
 		}
 		seen[a.Count] = true
 	}
-	if got := s.StoredCount(); got != increments() || len(all) != increments() {
-		t.Errorf("%d answers, and the count is %d; want %d", len(all), got, increments())
+	if got := s.StoredCount(); got != increments || len(all) != increments {
+		t.Errorf("%d answers, and the count is %d; want %d", len(all), got, increments)
 	}
 	s.Shutdown()
 }
 
 // TestKernelKilled kills the kernel under load: whatever was answered with a
 // 200 is in the state and in the log afterwards, and no plugin outlives it.
-func TestKernelKilled(t *testing.T) { stationtest.ForEachStorage(t, killKernel) }
+func TestKernelKilled(t *testing.T) { killKernel(t, nil) }
 
-func killKernel(t *testing.T, _ string, flags []string) {
+func killKernel(t *testing.T, flags []string) {
 	data := t.TempDir()
 	acknowledged := map[int]bool{}
-	for kill := 1; kill <= kernelKills(); kill++ {
+	for kill := 1; kill <= kernelKills; kill++ {
 		s := stationtest.Start(t, data, flags...)
 		plugins := s.Plugins()
 		if len(plugins) != 2 {
@@ -128,7 +127,7 @@ func killKernel(t *testing.T, _ string, flags []string) {
 // nothing was changed, or a 504 where that is not known, and the count is what the log says.
 func TestStorageKilled(t *testing.T) {
 	t.Parallel()
-	stationtest.ForEachStorage(t, killStorage)
+	killStorage(t, "storage-tsv", nil)
 }
 
 func killStorage(t *testing.T, program string, flags []string) {
@@ -139,7 +138,7 @@ func killStorage(t *testing.T, program string, flags []string) {
 	go func() { answers <- runLoad(s, func() bool { asked.Add(1); return !stop.Load() }) }()
 	probe := stationtest.NewClient(t)
 	up, before := time.Now(), int64(0)
-	for kill := 1; kill <= *storageKills; kill++ {
+	for kill := 1; kill <= storageKills; kill++ {
 		// A plugin that died within a second of its start would meet back-off.
 		stationtest.Until(t, "the plugin has served under load for a while", func() bool {
 			return time.Since(up) > 1200*time.Millisecond && asked.Load() > before+1000
@@ -268,11 +267,10 @@ func checkCounter(s *stationtest.Station, acknowledged map[int]bool, least, most
 	s.CheckCounterAt(stationtest.CounterPath, acknowledged, least, most)
 }
 
-// The counts of the tests below; make soak runs more.
 var (
-	increments   = testenv.Count("increments", 300, 3_000, "increments of TestIncrements")
-	kernelKills  = testenv.Count("kernel-kills", 1, 2, "kills of the kernel under load")
-	storageKills = flag.Int("storage-kills", 1, "kills of the storage plugin under load")
+	increments   = testenv.Size(300, 10_000)
+	kernelKills  = testenv.Size(1, 10)
+	storageKills = testenv.Size(1, 5)
 )
 
 // kernelOf gives the station that a go run started, 0 while there is none.
@@ -297,7 +295,7 @@ func runLoad(s *stationtest.Station, more func() bool) []stationtest.Result {
 	var all []stationtest.Result
 	var wg sync.WaitGroup
 	c := stationtest.NewClient(s.T)
-	for range *stationtest.Connections {
+	for range stationtest.Connections {
 		wg.Go(func() {
 			var mine []stationtest.Result
 			for more() {
