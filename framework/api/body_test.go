@@ -55,11 +55,13 @@ func TestSlowBody(t *testing.T) {
 		send := func(method, target string, body *slow) (answer, time.Duration) {
 			began := time.Now()
 			body.ResponseRecorder = httptest.NewRecorder()
-			r := httptest.NewRequest(method, "http://localhost/objects/"+target, io.NopCloser(body))
+			r := httptest.NewRequest(method, "http://localhost"+target, io.NopCloser(body))
 			r.ContentLength = -1
 			return s.sendThrough(body, body.ResponseRecorder, r), time.Since(began)
 		}
-		for _, c := range []struct{ method, target string }{{"POST", "a"}, {"PUT", "a?file=f"}, {"PUT", "b?import=true"}} {
+		for _, c := range []struct{ method, target string }{
+			{"POST", "/objects/a"}, {"PUT", "/api/objects/a/files/f"}, {"PUT", "/api/objects/b/import"},
+		} {
 			for name, body := range map[string]*slow{"silent": {n: 3, rate: 3}, "dripping": {n: 1000, rate: 1}} {
 				got, took := send(c.method, c.target, body)
 				got.wantError(t, 408, "body_timeout")
@@ -67,7 +69,7 @@ func TestSlowBody(t *testing.T) {
 					t.Errorf("a %s body was given %v, want about %v", name, took, graceTime)
 				}
 			}
-			if c.target == "b?import=true" { // which these bytes are none of
+			if c.target == "/api/objects/b/import" { // which these bytes are none of
 				continue
 			}
 			got, took := send(c.method, c.target, &slow{n: 100 * minRate, rate: minRate, ends: true})
@@ -99,14 +101,21 @@ func TestClientGone(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
-	for _, c := range []struct{ method, query, body string }{
-		{"POST", "", ""}, {"GET", "", ""}, {"PUT", "?file=f", "x"}, {"PUT", "?state=true&key=k", "1"}, {"PUT", "?source=true", `{"code":"function PUT() end"}`},
-		{"POST", "", `{"action":"rollback","version_id":1}`}, {"DELETE", "?file=f", ""}, {"DELETE", "?state=true&key=k", ""},
+	for _, c := range []struct{ method, target, body string }{
+		{"POST", "/objects/a", ""},
+		{"GET", "/objects/a", ""},
+		{"PUT", "/api/objects/a/files/f", "x"},
+		{"PUT", "/api/objects/a/state?key=k", "1"},
+		{"PUT", "/api/objects/a/source", `{"code":"function PUT() end"}`},
+		{"POST", "/objects/a", `{"action":"rollback","version_id":1}`},
+		{"POST", "/api/objects/a/rollback", `{"version_id":2}`},
+		{"DELETE", "/api/objects/a/files/f", ""},
+		{"DELETE", "/api/objects/a/state?key=k", ""},
 	} {
-		r := httptest.NewRequestWithContext(gone, c.method, "http://localhost/objects/a"+c.query, strings.NewReader(c.body))
+		r := httptest.NewRequestWithContext(gone, c.method, "http://localhost"+c.target, strings.NewReader(c.body))
 		r.Header.Set("Content-Type", "application/json")
 		if got := s.send(r); got.StatusCode >= 300 {
-			t.Errorf("%s %s %s got %d %s", c.method, c.query, c.body, got.StatusCode, got.body)
+			t.Errorf("%s %s %s got %d %s", c.method, c.target, c.body, got.StatusCode, got.body)
 		}
 	}
 	s.wantCalls("a", 2)
@@ -117,16 +126,16 @@ func TestClientGone(t *testing.T) {
 func TestArchives(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.do("POST", "/objects/a", "", "X-Request-Id: once")
-	s.do("PUT", "/objects/a?file=f", strings.Repeat("x", 2*streamPiece))
-	archive := s.do("GET", "/objects/a?export=true", "")
+	s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 2*streamPiece))
+	archive := s.do("GET", "/api/objects/a/export", "")
 	for name, want := range map[string]string{"Content-Type": tarType, "Content-Disposition": `attachment; filename="a.tar"`, "Cache-Control": "no-store"} {
 		if got := archive.Header.Get(name); got != want {
 			t.Errorf("%s is %q, want %q", name, got, want)
 		}
 	}
-	s.do("HEAD", "/objects/a?export=true", "").want(t, 200, "")
+	s.do("HEAD", "/api/objects/a/export", "").want(t, 200, "")
 	put := func(object, body string, headers ...string) answer {
-		return s.do("PUT", "/objects/"+object+"?import=true", body, headers...)
+		return s.do("PUT", "/api/objects/"+object+"/import", body, headers...)
 	}
 	put("b", archive.body[:len(archive.body)/2]).wantError(t, 400, "bad_archive")
 	put("b", archive.body, "Content-Length: "+itoa(len(archive.body)+1)).wantError(t, 400, "bad_body")
@@ -138,7 +147,7 @@ func TestArchives(t *testing.T) {
 	s.wantCalls("b", 1)
 
 	s.store.fail(fmt.Errorf("the disk is gone"))
-	if got := s.do("GET", "/objects/a?export=true", ""); !got.broken || got.StatusCode != http.StatusOK || len(got.body) == 0 {
+	if got := s.do("GET", "/api/objects/a/export", ""); !got.broken || got.StatusCode != http.StatusOK || len(got.body) == 0 {
 		t.Errorf("half an archive: %d with %d bytes, broken off: %v", got.StatusCode, len(got.body), got.broken)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// calls answers GET ?calls=true. There are few, so all are in one answer.
+// calls serves GET /api/objects/{id}/calls. There are few, so all are in one answer.
 func (x *exchange) calls(ctx context.Context, object id.Object, p args) (fields, error) {
 	if errors := p["errors"]; errors != "" && errors != "true" {
 		return nil, errs.New(errs.Invalid, "bad_parameter", `"errors" is true, or left out.`)
@@ -27,7 +27,7 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (fields,
 	return fields{"object_id", object, "calls", rows(list, callRow), "count", len(list)}, err
 }
 
-// makeCall answers POST ?calls=true. It needs a right of its own, since a repeated call acts as who made it.
+// makeCall serves POST /api/objects/{id}/calls. It needs a right of its own, since a repeated call acts as who made it.
 func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (fields, error) {
 	var sent struct {
 		wantedCall

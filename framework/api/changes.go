@@ -20,7 +20,7 @@ const (
 	maxNamed     = 100                    // objects that a client names
 )
 
-// changes answers /changes: what changes on all stations, as Server-Sent Events with the cursor behind each as its id. Nothing is
+// changes serves GET /api/changes: what changes on all stations, as Server-Sent Events with the cursor behind each as its id. Nothing is
 // kept for a client that is slow: it learns that it has missed something.
 func (x *exchange) changes(ctx context.Context, _ id.Object, p args) (fields, error) {
 	q, err := x.changesQuery(p)
@@ -89,7 +89,7 @@ func (x *exchange) beat(ctx context.Context) (fields, error) {
 	return fields{"stations", x.stationRows(&stations), "figures", figures, "summary", summary}, err
 }
 
-// changesQuery reads the parameters of /changes.
+// changesQuery reads the parameters of /api/changes.
 func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 	q.Cursor = p["cursor"]
 	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // a browser connects again to the same address
@@ -111,7 +111,7 @@ func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 	if err != nil {
 		return q, err
 	}
-	filter, err := logsQuery("", p, "object", changesParams)
+	filter, err := logsQuery("", p, changesParams)
 	if err != nil {
 		return q, err
 	}

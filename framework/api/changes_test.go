@@ -32,7 +32,7 @@ function later() end`
 func TestChangesOnTheWire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", changeable)
-		changes := s.follow(t, "/changes?object=a,none&logs=true")
+		changes := s.follow(t, "/api/changes?object=a,none&logs=true")
 		first, _ := changes.next()
 		var now struct {
 			Reset    bool
@@ -58,7 +58,7 @@ func TestChangesOnTheWire(t *testing.T) {
 		next(`{"state":[{"object_id":"a","key":"k","deleted":true}],"files":[{"object_id":"a","name":"f.txt","deleted":true}]}`)
 		s.put("b", logScript)
 		next(`{"objects":[{"object_id":"b","path":"b.lua","file":"b.lua","version":1,"home":"here"}]}`)
-		s.do("DELETE", "/objects/b?object=true", "")
+		s.do("DELETE", "/api/objects/b", "")
 		next(`{"objects":[{"object_id":"b","deleted":true}]}`)
 		began := time.Now()
 		if got, _ := changes.next(); strings.Contains(got.data, "reset") || !strings.Contains(got.data, `"stations":[{`) || time.Since(began) > changesBeat {
@@ -76,7 +76,7 @@ func TestClientsShareWhatChangesAllTheTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", changeable)
 		calls := func() string {
-			event, _ := s.follow(t, "/changes").next()
+			event, _ := s.follow(t, "/api/changes").next()
 			_, after, _ := strings.Cut(event.data, `"figures":`)
 			return after
 		}
@@ -96,7 +96,7 @@ func TestClientsShareWhatChangesAllTheTime(t *testing.T) {
 func TestChangesAreGathered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", changeable)
-		changes := s.follow(t, "/changes?object=a")
+		changes := s.follow(t, "/api/changes?object=a")
 		changes.next()
 		go func() {
 			for i := range 200 {
@@ -119,7 +119,7 @@ func TestChangesOfASlowClient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const calls, times = 4, 4200 // more than are remembered
 		s := open(t, "a.lua", changeable)
-		changes := s.follow(t, "/changes?object=a&logs=true")
+		changes := s.follow(t, "/api/changes?object=a&logs=true")
 		changes.next()
 		began := time.Now()
 		for i := range calls {
@@ -171,6 +171,6 @@ func TestChangesParameters(t *testing.T) {
 		"logs=a": "bad_parameter", "level=error": "bad_parameter", "q=x": "bad_parameter", "name=x": "bad_parameter", "logs=true&level=LOUD": "bad_parameter",
 		"logs=true&limit=1": "unknown_parameter", "logs=true&since=1": "unknown_parameter", "cursor=x": "bad_cursor", "cursor=here.1.2": "bad_cursor",
 	} {
-		s.do("GET", "/changes?"+query, "").wantError(t, 400, code)
+		s.do("GET", "/api/changes?"+query, "").wantError(t, 400, code)
 	}
 }

@@ -59,11 +59,11 @@ func textCursor(p args) (string, error) {
 	return string(after), nil
 }
 
-// state answers ?state=true. Its cursor is the last key or group in base64.
+// state serves GET /api/objects/{id}/state. Its cursor is the last key or group in base64.
 func (x *exchange) state(ctx context.Context, object id.Object, p args) (fields, error) {
 	q := model.StateQuery{Object: object, Prefix: p["prefix"], Reverse: p["order"] == "desc", Delimiter: p["delimiter"]}
 	key, one := p["key"]
-	if one && len(p) > 2 {
+	if one && len(p) > 1 {
 		return nil, errs.New(errs.Invalid, "bad_parameter", `"key" stands alone: it excludes all other parameters.`)
 	}
 	err := checkOrder(p)
@@ -107,7 +107,7 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (fields,
 	return append(answer, "next_cursor", next), nil
 }
 
-// setState answers PUT ?state=true&key=K: the body is the value. Its type is not looked
+// setState serves PUT /api/objects/{id}/state?key=K: the body is the value. Its type is not looked
 // at closely: whoever sends curl -d or a file means JSON here.
 func (x *exchange) setState(ctx context.Context, object id.Object, p args) (fields, error) {
 	if err := x.changesKey(p); err != nil {
@@ -142,7 +142,7 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (fiel
 	return fields{"message", "The key is set", "object_id", object, "key", p["key"]}, nil
 }
 
-// deleteState answers DELETE ?state=true&key=K.
+// deleteState serves DELETE /api/objects/{id}/state?key=K.
 func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (fields, error) {
 	if err := x.changesKey(p); err != nil {
 		return nil, err
@@ -166,9 +166,9 @@ func (x *exchange) changesKey(p args) error {
 	return nil
 }
 
-// file answers GET ?file=NAME.
-func (x *exchange) file(ctx context.Context, object id.Object, p args) (fields, error) {
-	f, err := x.statFile(ctx, object, p["file"])
+// file serves GET /api/objects/{id}/files/{name}.
+func (x *exchange) file(ctx context.Context, object id.Object, _ args) (fields, error) {
+	f, err := x.statFile(ctx, object, x.r.PathValue("name"))
 	if err != nil {
 		return nil, err
 	}
@@ -182,10 +182,10 @@ func (x *exchange) file(ctx context.Context, object id.Object, p args) (fields, 
 	return nil, x.sendFile(object, http.StatusOK, &f)
 }
 
-// putFile answers PUT ?file=NAME: the body is the file, and passes to storage as it
+// putFile serves PUT /api/objects/{id}/files/{name}: the body is the file, and passes to storage as it
 // arrives.
-func (x *exchange) putFile(ctx context.Context, object id.Object, p args) (fields, error) {
-	f := model.FileChange{Object: object, Name: p["file"], RequestID: x.id}
+func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (fields, error) {
+	f := model.FileChange{Object: object, Name: x.r.PathValue("name"), RequestID: x.id}
 	var err error
 	if f.Type, err = x.fileType(); err != nil {
 		return nil, err
@@ -247,12 +247,12 @@ func (x *exchange) fileType() (string, error) {
 	return sent, nil
 }
 
-// deleteFile answers DELETE ?file=NAME.
-func (x *exchange) deleteFile(ctx context.Context, object id.Object, p args) (fields, error) {
+// deleteFile serves DELETE /api/objects/{id}/files/{name}.
+func (x *exchange) deleteFile(ctx context.Context, object id.Object, _ args) (fields, error) {
 	match, err := x.matchTag("file")
 	if err != nil {
 		return nil, err
 	}
-	err = x.removeFile(ctx, model.FileChange{Object: object, Name: p["file"], IfMatch: match, RequestID: x.id})
-	return fields{"message", "The file is deleted", "object_id", object, "name", p["file"]}, err
+	err = x.removeFile(ctx, model.FileChange{Object: object, Name: x.r.PathValue("name"), IfMatch: match, RequestID: x.id})
+	return fields{"message", "The file is deleted", "object_id", object, "name", x.r.PathValue("name")}, err
 }

@@ -26,7 +26,7 @@ func TestFileOfAnObject(t *testing.T) {
 		{"none.png", formType, "application/octet-stream", "attachment; filename=none.png", ""},
 		{"a b.txt", "text/plain; charset=utf-8", "text/plain; charset=utf-8", `attachment; filename="a b.txt"`, ""},
 	} {
-		target := "/objects/a?file=" + strings.ReplaceAll(c.name, " ", "%20")
+		target := "/api/objects/a/files/" + strings.ReplaceAll(c.name, " ", "%20")
 		s.do("PUT", target, content, "Content-Type: "+c.media)
 		for _, method := range []string{"GET", "HEAD"} {
 			got := s.do(method, target, "")
@@ -48,20 +48,22 @@ func TestFileOfAnObject(t *testing.T) {
 		{"Range: bytes=1-6", 206, "script"}, {"Range: bytes=-9", 206, "</script>"}, {"Range: bytes=0-1,3-4", 200, content},
 		{`If-None-Match: "` + hash + `"`, 304, ""}, {`If-Match: "` + hash + `"`, 200, content},
 	} {
-		s.do("GET", "/objects/a?file=a.png", "", c.header).want(t, c.status, c.body)
+		s.do("GET", "/api/objects/a/files/a.png", "", c.header).want(t, c.status, c.body)
 	}
-	s.do("GET", "/objects/a?file=a.png", "", "Range: bytes=18-").wantError(t, 416, "bad_range")
-	s.do("GET", "/objects/a?file=a.png", "", `If-Match: "x"`).wantError(t, 412, "precondition_failed")
-	s.do("GET", "/objects/a?file=none", "").wantError(t, 404, "no_such_file")
-	s.do("GET", "/objects/a?file=", "").wantError(t, 400, "bad_file_name")
-	s.do("GET", "/objects/a?file=x/../../y", "").wantError(t, 400, "bad_file_name")
+	s.do("GET", "/api/objects/a/files/a.png", "", "Range: bytes=18-").wantError(t, 416, "bad_range")
+	s.do("GET", "/api/objects/a/files/a.png", "", `If-Match: "x"`).wantError(t, 412, "precondition_failed")
+	s.do("GET", "/api/objects/a/files/none", "").wantError(t, 404, "no_such_file")
+	s.do("GET", "/api/objects/a/files/", "").wantError(t, 400, "bad_file_name")
+	s.do("GET", "/api/objects/a/files/x/../../y", "").wantError(t, 400, "bad_file_name")
 	s.wantCalls("a", 0)
 }
 
 // TestPutFile: what is put is what was sent, or nothing.
 func TestPutFile(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	put := func(body string, header ...string) answer { return s.do("PUT", "/objects/a?file=f", body, header...) }
+	put := func(body string, header ...string) answer {
+		return s.do("PUT", "/api/objects/a/files/f", body, header...)
+	}
 	status := 201
 	for header, media := range map[string]string{
 		"Content-Type: text/plain; charset=latin1": "text/plain; charset=latin1", "Content-Type: application/json": "application/json",
@@ -71,12 +73,12 @@ func TestPutFile(t *testing.T) {
 		if got := put(body, header); got.StatusCode != status || got.Header.Get("ETag") != `"`+storage.Hash([]byte(body))+`"` {
 			t.Errorf("%s: %d %s", header, got.StatusCode, got.body)
 		}
-		if got := s.do("GET", "/objects/a?file=f", ""); got.body != body || got.Header.Get("Content-Type") != media {
+		if got := s.do("GET", "/api/objects/a/files/f", ""); got.body != body || got.Header.Get("Content-Type") != media {
 			t.Errorf("%s: is sent as %q %q", header, got.Header.Get("Content-Type"), got.body)
 		}
 		status = 200 // it is replaced
 	}
-	before := s.do("GET", "/objects/a?files=true", "").body
+	before := s.do("GET", "/api/objects/a/files", "").body
 	for _, c := range []struct {
 		header string
 		status int
@@ -90,14 +92,14 @@ func TestPutFile(t *testing.T) {
 	} {
 		put("no", c.header).wantError(t, c.status, c.code)
 	}
-	s.do("PUT", "/objects/none?file=f", "x").wantError(t, 404, "not_found")
-	s.do("DELETE", "/objects/a?file=none", "").wantError(t, 404, "no_such_file")
-	s.do("DELETE", "/objects/a?file=f", "", `If-Match: "x"`).wantError(t, 412, "precondition_failed")
-	if after := s.do("GET", "/objects/a?files=true", "").body; after != before {
+	s.do("PUT", "/api/objects/none/files/f", "x").wantError(t, 404, "not_found")
+	s.do("DELETE", "/api/objects/a/files/none", "").wantError(t, 404, "no_such_file")
+	s.do("DELETE", "/api/objects/a/files/f", "", `If-Match: "x"`).wantError(t, 412, "precondition_failed")
+	if after := s.do("GET", "/api/objects/a/files", "").body; after != before {
 		t.Errorf("what was refused changed the files from %s to %s", before, after)
 	}
-	s.do("DELETE", "/objects/a?file=f", "", "If-Match: *").want(t, 200, `{"status":"ok","message":"The file is deleted","object_id":"a","name":"f"}`)
-	s.do("GET", "/objects/a?files=true", "").want(t, 200, `{"status":"ok","object_id":"a","files":[],"count":0}`)
+	s.do("DELETE", "/api/objects/a/files/f", "", "If-Match: *").want(t, 200, `{"status":"ok","message":"The file is deleted","object_id":"a","name":"f"}`)
+	s.do("GET", "/api/objects/a/files", "").want(t, 200, `{"status":"ok","object_id":"a","files":[],"count":0}`)
 	s.wantCalls("a", 0)
 }
 
@@ -105,33 +107,33 @@ func TestPutFile(t *testing.T) {
 func TestPutState(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	put := func(body string, header ...string) answer {
-		return s.do("PUT", "/objects/a?state=true&key=k%20", body, header...)
+		return s.do("PUT", "/api/objects/a/state?key=k%20", body, header...)
 	}
 	for i, header := range []string{"X: 1", asJSON, "Content-Type: text/plain", "Content-Type: " + formType, "Content-Type: application/ld+json"} {
 		value := `"a=1&` + itoa(i) + `"`
 		put(value, header).want(t, 200, `{"status":"ok","message":"The key is set","object_id":"a","key":"k "}`)
-		s.do("GET", "/objects/a?state=true", "").want(t, 200, `{"status":"ok","object_id":"a","state":{"k ":`+value+`}}`)
+		s.do("GET", "/api/objects/a/state", "").want(t, 200, `{"status":"ok","object_id":"a","state":{"k ":`+value+`}}`)
 	}
-	before := s.do("GET", "/objects/a?state=true", "").body
+	before := s.do("GET", "/api/objects/a/state", "").body
 	put("1", multiPart).wantError(t, 415, "unsupported_content_type")
 	put("1", "Content-Type: image/png").wantError(t, 415, "unsupported_content_type")
 	put("1", "Content-Encoding: gzip").wantError(t, 415, "unsupported_content_encoding")
 	put(strings.Repeat(" ", maxBody+1)).wantError(t, 413, "too_large")
 	put("{").wantError(t, 400, "bad_json")
 	put("1", `If-None-Match: "x"`).wantError(t, 400, "bad_if_match")
-	s.do("DELETE", "/objects/a?state=true&key=k%20", "", "If-None-Match: *").wantError(t, 400, "bad_if_match")
-	if after := s.do("GET", "/objects/a?state=true", "").body; after != before {
+	s.do("DELETE", "/api/objects/a/state?key=k%20", "", "If-None-Match: *").wantError(t, 400, "bad_if_match")
+	if after := s.do("GET", "/api/objects/a/state", "").body; after != before {
 		t.Errorf("what was refused changed the state from %s to %s", before, after)
 	}
-	s.do("DELETE", "/objects/a?state=true&key=k%20", "").want(t, 200, `{"status":"ok","message":"The key is deleted","object_id":"a","key":"k "}`)
-	s.do("GET", "/objects/a?state=true&key=k%20", "").wantError(t, 404, "no_such_key")
+	s.do("DELETE", "/api/objects/a/state?key=k%20", "").want(t, 200, `{"status":"ok","message":"The key is deleted","object_id":"a","key":"k "}`)
+	s.do("GET", "/api/objects/a/state?key=k%20", "").wantError(t, 404, "no_such_key")
 	s.wantCalls("a", 0)
 }
 
 // TestStateIfMatch: who changes a key on a condition overwrites nothing that he has not read.
 func TestStateIfMatch(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	const key = "/objects/a?state=true&key=k"
+	const key = "/api/objects/a/state?key=k"
 	tag := func(a answer) string { return a.Header.Get("ETag") }
 	s.do("PUT", key, "1", "If-Match: *").wantError(t, 412, "precondition_failed")
 	first := tag(s.do("PUT", key, ` { "n" : 1.0 } `, "If-None-Match: *"))
@@ -148,7 +150,7 @@ func TestStateIfMatch(t *testing.T) {
 	if now := s.do("GET", key, "", "If-None-Match: "+first); tag(now) != second {
 		t.Errorf("the ETag is %s, want %s: %s", tag(now), second, now.body)
 	}
-	if all := s.do("GET", "/objects/a?state=true", ""); tag(all) != "" {
+	if all := s.do("GET", "/api/objects/a/state", ""); tag(all) != "" {
 		t.Errorf("all keys have the ETag %s", tag(all))
 	}
 	s.do("DELETE", key, "", "If-Match: "+second).want(t, 200, `{"status":"ok","message":"The key is deleted","object_id":"a","key":"k"}`)
@@ -159,7 +161,7 @@ func TestStateIfMatch(t *testing.T) {
 func TestStateInPages(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, key := range []string{"cart:1", "cart:2", "order:a:1", "order:a:2", "order:b", "total"} {
-		s.do("PUT", "/objects/a?state=true&key="+key, "1")
+		s.do("PUT", "/api/objects/a/state?key="+key, "1")
 	}
 	for _, c := range []struct{ query, state string }{
 		{"order=desc&limit=2", `{"total":1,"order:b":1},"next_cursor":"b3JkZXI6Yg"`},
@@ -173,10 +175,10 @@ func TestStateInPages(t *testing.T) {
 		{"delimiter=:&prefix=order:", `{"order:b":1},"groups":[{"prefix":"order:a:","count":2}]`},
 		{"delimiter=:&prefix=none", `{},"groups":[]`},
 	} {
-		s.do("GET", "/objects/a?state=true&"+c.query, "").want(t, 200, `{"status":"ok","object_id":"a","state":`+c.state+`}`)
+		s.do("GET", "/api/objects/a/state?"+c.query, "").want(t, 200, `{"status":"ok","object_id":"a","state":`+c.state+`}`)
 	}
 	for _, query := range []string{"order=newest", "key=total&order=desc", "key=total&delimiter=:"} {
-		s.do("GET", "/objects/a?state=true&"+query, "").wantError(t, 400, "bad_parameter")
+		s.do("GET", "/api/objects/a/state?"+query, "").wantError(t, 400, "bad_parameter")
 	}
 }
 
@@ -184,7 +186,7 @@ func TestStateInPages(t *testing.T) {
 func TestFilesInPages(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, name := range []string{"b/x/1", "c", "b/2", "a", "b0"} {
-		s.do("PUT", "/objects/a?file="+name, "x")
+		s.do("PUT", "/api/objects/a/files/"+name, "x")
 	}
 	list := func(query string) (names []string, cursor string) {
 		var page struct {
@@ -195,7 +197,7 @@ func TestFilesInPages(t *testing.T) {
 			}
 			Cursor string `json:"next_cursor"`
 		}
-		must(t, json.Unmarshal([]byte(s.do("GET", "/objects/a?files=true"+query, "").body), &page))
+		must(t, json.Unmarshal([]byte(s.do("GET", "/api/objects/a/files?"+query, "").body), &page))
 		for _, f := range page.Files {
 			names = append(names, f.Name)
 		}
@@ -224,17 +226,17 @@ func TestFilesInPages(t *testing.T) {
 			t.Errorf("%q lists %s one by one, not %s", c.query, found, c.oneByOne)
 		}
 	}
-	s.do("GET", "/objects/a?files=true&order=desc", "").wantError(t, 400, "bad_parameter")
+	s.do("GET", "/api/objects/a/files?order=desc", "").wantError(t, 400, "bad_parameter")
 }
 
 // TestRequestIDOfChanges: what an operator changes stands in the log under the id of the request.
 func TestRequestIDOfChanges(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	s.do("PUT", "/objects/a?file=f", "x", "X-Request-Id: op1")
-	s.do("PUT", "/objects/a?state=true&key=k", "1", "X-Request-Id: op2")
-	s.do("DELETE", "/objects/a?state=true&key=k", "", "X-Request-Id: op3")
-	s.do("DELETE", "/objects/a?file=f", "", "X-Request-Id: op4")
-	log := s.do("GET", "/objects/a?logs=true&order=asc", "").body
+	s.do("PUT", "/api/objects/a/files/f", "x", "X-Request-Id: op1")
+	s.do("PUT", "/api/objects/a/state?key=k", "1", "X-Request-Id: op2")
+	s.do("DELETE", "/api/objects/a/state?key=k", "", "X-Request-Id: op3")
+	s.do("DELETE", "/api/objects/a/files/f", "", "X-Request-Id: op4")
+	log := s.do("GET", "/api/objects/a/logs?order=asc", "").body
 	for i := range 4 {
 		if !strings.Contains(log, `"request_id":"op`+itoa(i+1)+`"`) {
 			t.Errorf("the log lacks the change %d: %s", i+1, log)

@@ -67,7 +67,7 @@ func TestVisitorReadsOneSentence(t *testing.T) {
 			t.Errorf("%s of %s gives a program %s", c.asks, c.host, got.body)
 		}
 	}
-	if got := s.do("GET", "/objects?limit=1", "", asBrowser, "Via: 1.1 x"); got.StatusCode != 403 || got.read() != "You may not open this page. Request ID" {
+	if got := s.do("GET", "/api/objects?limit=1", "", asBrowser, "Via: 1.1 x"); got.StatusCode != 403 || got.read() != "You may not open this page. Request ID" {
 		t.Errorf("who comes through a proxy reads %d %q", got.StatusCode, got.read())
 	}
 }

@@ -12,7 +12,7 @@ import (
 // figuresPage is how many objects are listed, unless a client asks for another number.
 const figuresPage = 100
 
-// figures answers /figures.
+// figures serves GET /api/stats.
 func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (fields, error) {
 	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors)}
 	var err error

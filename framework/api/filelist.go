@@ -23,7 +23,7 @@ type listed struct {
 	place string // in the list: rows are sorted by it
 }
 
-// files answers GET ?files=true. Its cursor is the place of the last file or group in base64.
+// files serves GET /api/objects/{id}/files. Its cursor is the place of the last file or group in base64.
 func (x *exchange) files(ctx context.Context, object id.Object, p args) (fields, error) {
 	if err := oneOf(p, "order", "name", "newest"); err != nil {
 		return nil, err

@@ -156,7 +156,7 @@ func (s *station) show(media, content string) {
 	if media != "" {
 		header = "Content-Type: " + media
 	}
-	if got := s.do("PUT", "/objects/say?file=h%C3%A4%C3%9F+%22.txt", content, header, "Content-Length: "+itoa(len(content))); got.StatusCode >= 300 {
+	if got := s.do("PUT", "/api/objects/say/files/h%C3%A4%C3%9F%20%22.txt", content, header, "Content-Length: "+itoa(len(content))); got.StatusCode >= 300 {
 		s.t.Fatalf("%d %s", got.StatusCode, got.body)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// putFolder answers PUT ?files=true&prefix=FOLDER/: the body is a tar file, whose files pass to storage as
+// putFolder serves PUT /api/objects/{id}/files?prefix=FOLDER/: the body is a tar file, whose files pass to storage as
 // they arrive.
 func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (fields, error) {
 	if err := x.tarBody(); err != nil {

@@ -43,12 +43,12 @@ func tarOf(t *testing.T, entries ...string) string {
 func (s *station) filesOf(t *testing.T, object string) map[string]string {
 	t.Helper()
 	var list struct{ Files []struct{ Name, Type string } }
-	if err := json.Unmarshal([]byte(s.do("GET", "/objects/"+object+"?files=true", "").body), &list); err != nil {
+	if err := json.Unmarshal([]byte(s.do("GET", "/api/objects/"+object+"/files", "").body), &list); err != nil {
 		t.Fatal(err)
 	}
 	all := map[string]string{}
 	for _, f := range list.Files {
-		all[f.Name] = f.Type + " " + s.do("GET", "/objects/"+object+"?file="+f.Name, "").body
+		all[f.Name] = f.Type + " " + s.do("GET", "/api/objects/"+object+"/files/"+f.Name, "").body
 	}
 	return all
 }
@@ -57,9 +57,9 @@ func (s *station) filesOf(t *testing.T, object string) map[string]string {
 func TestPutFolder(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	put := func(body string, header ...string) answer {
-		return s.do("PUT", "/objects/a?files=true&prefix=app/", body, header...)
+		return s.do("PUT", "/api/objects/a/files?prefix=app/", body, header...)
 	}
-	s.do("PUT", "/objects/a?file=index.html", "a visitor's")
+	s.do("PUT", "/api/objects/a/files/index.html", "a visitor's")
 	one := tarOf(t, "./", "./index.html=one", "./assets/", "./assets/a-1.js=1", "./LICENSE=")
 	put(one, "If-None-Match: *").want(t, 200, `{"status":"ok","message":"The folder is stored; files: 3, old ones deleted: 0","object_id":"a","prefix":"app/","stored":3,"deleted":0}`)
 	put(tarOf(t, "index.html=two", "assets/a-2.JS=2")+strings.Repeat("\x00", 10<<10)).want(t, 200,
@@ -98,9 +98,9 @@ func TestPutFolder(t *testing.T) {
 		t.Run(what, func(t *testing.T) { put(c.body, c.header).wantError(t, c.status, c.code) })
 	}
 	for _, prefix := range []string{"", "&prefix=", "&prefix=app", "&prefix=/", "&prefix=../", "&prefix=a//"} {
-		s.do("PUT", "/objects/a?files=true"+prefix, two).wantError(t, 400, "bad_file_name")
+		s.do("PUT", "/api/objects/a/files?"+prefix, two).wantError(t, 400, "bad_file_name")
 	}
-	s.do("PUT", "/objects/none?files=true&prefix=app/", two).wantError(t, 404, "not_found")
+	s.do("PUT", "/api/objects/none/files?prefix=app/", two).wantError(t, 404, "not_found")
 	if d := cmp.Diff(want, s.filesOf(t, "a")); d != "" {
 		t.Errorf("what was refused changed the files (-want +got):\n%s", d)
 	}
@@ -115,11 +115,11 @@ func TestPutFolder(t *testing.T) {
 // TestPutFolderSkipsHiddenFiles checks that a folder upload neither stores hidden files nor keeps earlier ones.
 func TestPutFolderSkipsHiddenFiles(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	s.do("PUT", "/objects/a?file=.site/.env", "an earlier secret")
-	s.do("PUT", "/objects/a?file=.site/old.js", "old")
+	s.do("PUT", "/api/objects/a/files/.site/.env", "an earlier secret")
+	s.do("PUT", "/api/objects/a/files/.site/old.js", "old")
 	archive := tarOf(t, "./", "./.env=1", ".git/", ".git/config=1", "docs/.htpasswd=1", ".link>/etc",
 		".well-known/.key=1", ".well-known/a=open")
-	got := s.do("PUT", "/objects/a?files=true&prefix=.site/", archive)
+	got := s.do("PUT", "/api/objects/a/files?prefix=.site/", archive)
 	if !strings.Contains(got.body, `"stored":1,"deleted":1,"skipped":5`) || !strings.Contains(got.body, `such as \".env\"`) {
 		t.Errorf("got %d %s", got.StatusCode, got.body)
 	}

@@ -16,14 +16,14 @@ import (
 func FuzzRequest(f *testing.F) {
 	for _, text := range []string{
 		"GET /objects/a?x=1&x=%ff HTTP/1.1\r\nHost: localhost\r\n\r\n",
-		"GET /objects?limit=1&cursor=a HTTP/1.0\r\nHost: [::1]:80\r\n\r\n",
-		"GET http://localhost/objects/a@here?logs=true&since=1.5&field.x=y HTTP/1.1\r\nHost: x\r\n\r\n",
-		"GET /objects/a?file=f HTTP/1.1\r\nHost: localhost\r\nRange: bytes=0-\r\nIf-Range: x\r\n\r\n",
+		"GET /api/objects?limit=1&cursor=a HTTP/1.0\r\nHost: [::1]:80\r\n\r\n",
+		"GET http://localhost/api/objects/a@here/logs?since=1.5&field.x=y HTTP/1.1\r\nHost: x\r\n\r\n",
+		"GET /api/objects/a/files/f HTTP/1.1\r\nHost: localhost\r\nRange: bytes=0-\r\nIf-Range: x\r\n\r\n",
 		"POST /objects/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 36\r\n\r\n{\"action\":\"rollback\",\"version_id\":1}",
 		"POST /objects/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n3\r\na=1\r\n0\r\n\r\n",
-		"PUT /objects/a?state=true&key=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n{",
-		"PUT /objects/b?source=true HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n{\"code\":\"\"}",
-		"PUT /objects/c?import=true HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\ntar",
+		"PUT /api/objects/a/state?key=k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1\r\n\r\n{",
+		"PUT /api/objects/b/source HTTP/1.1\r\nHost: localhost\r\nContent-Length: 11\r\n\r\n{\"code\":\"\"}",
+		"PUT /api/objects/c/import HTTP/1.1\r\nHost: localhost\r\nContent-Length: 3\r\n\r\ntar",
 		"OPTIONS * HTTP/1.1\r\nHost: localhost\r\nOrigin: null\r\n\r\n",
 		"POST /objects/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: multipart/form-data; boundary=B\r\nContent-Length: 71\r\n\r\n" +
 			formPart(`name="f"; filename="f"`, "", "x"),

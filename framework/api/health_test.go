@@ -31,8 +31,8 @@ func TestHealthAnswers(t *testing.T) {
 		status       int
 		body         string
 	}{
-		{well, "GET", "/plugins", 200, `{"status":"ok","plugins":[` + first + `],"count":1}`},
-		{unwell, "GET", "/plugins", 200, `{"status":"ok","plugins":[` + first +
+		{well, "GET", "/api/plugins", 200, `{"status":"ok","plugins":[` + first + `],"count":1}`},
+		{unwell, "GET", "/api/plugins", 200, `{"status":"ok","plugins":[` + first +
 			`,{"kind":"transport","name":"http","version":"v1","healthy":false,"problem":"its process 8 ended","restarts":2,"last_problem":"its process 8 ended","last_problem_time":"2026-01-02T02:04:05.000000Z"}],"count":2}`},
 		{well, "GET", "/health", 200, fine}, {well, "GET", "/health/ready", 200, fine}, {well, "HEAD", "/health/ready", 200, ""},
 		{unwell, "GET", "/health", 200, strings.Replace(strings.Replace(fine, `"ok":true`, `"ok":false,"problem":"`+problem+`"`, 1), `"ready":true`, `"ready":false`, 1)},
@@ -40,8 +40,8 @@ func TestHealthAnswers(t *testing.T) {
 		{unwell, "HEAD", "/health/ready", 503, ""},
 		{well, "OPTIONS", "/health", 204, ""},
 		{well, "POST", "/health", 405, `{"status":"error","error":"The method POST is not allowed here; use GET, HEAD, OPTIONS.","code":"method_not_allowed"}`},
-		{well, "GET", "/plugins?limit=1", 400, `{"status":"error","error":"This path takes no parameters; \"limit\" was given.","code":"unknown_parameter"}`},
-		{well, "GET", "/health/", 404, `{"status":"error","error":"There is nothing at \"/health/\"; objects are at /objects/{id}, and their websites at http://{id}.localhost/","code":"no_such_path"}`},
+		{well, "GET", "/api/plugins?limit=1", 400, `{"status":"error","error":"This path takes no parameters; \"limit\" was given.","code":"unknown_parameter"}`},
+		{well, "GET", "/health/", 404, `{"status":"error","error":"There is nothing at \"/health/\". The API is below /api/ (see /api/openapi.json), /objects/{id} calls an object, and its website is at http://{id}.localhost/","code":"no_such_path"}`},
 	} {
 		s.plugins = c.plugins
 		got := s.do(c.method, c.path, "")
@@ -57,13 +57,13 @@ func TestHealthAnswers(t *testing.T) {
 func TestClusterInfo(t *testing.T) {
 	s := open(t)
 	const none = `{"status":"ok","station_id":"here","is_master":true,"role":"master","host":"","port":0,"url":"","cluster_endpoint":""}`
-	s.do("GET", "/cluster/info", "").want(t, 200, `{"status":"ok","station_id":"here","is_master":true,"role":"master","host":"127.0.0.1","port":8001,"url":"http://127.0.0.1:8001","cluster_endpoint":"http://127.0.0.1:8001/cluster"}`)
+	s.do("GET", "/api/cluster/info", "").want(t, 200, `{"status":"ok","station_id":"here","is_master":true,"role":"master","host":"127.0.0.1","port":8001,"url":"http://127.0.0.1:8001","cluster_endpoint":"http://127.0.0.1:8001/cluster"}`)
 	for _, at := range []net.Addr{nil, &net.UnixAddr{Name: "station.sock", Net: "unix"}} {
 		s.Handler = s.listen(server.Serving{}, at)
-		s.do("GET", "/cluster/info", "").want(t, 200, none)
+		s.do("GET", "/api/cluster/info", "").want(t, 200, none)
 	}
 	s.Handler = s.listen(server.Serving{}, &net.TCPAddr{IP: net.IPv6loopback, Port: 80})
-	if got := s.do("GET", "/cluster/stations", "").body; !strings.Contains(got, `"stations":[{"station_id":"here","host":"::1","port":80,"url":"http://[::1]:80","last_heartbeat":"2`) {
+	if got := s.do("GET", "/api/cluster/stations", "").body; !strings.Contains(got, `"stations":[{"station_id":"here","host":"::1","port":80,"url":"http://[::1]:80","last_heartbeat":"2`) {
 		t.Errorf("got %s", got)
 	}
 }
@@ -71,20 +71,20 @@ func TestClusterInfo(t *testing.T) {
 // TestChangesOfNoCluster: a station on its own can found a cluster, and nothing else.
 func TestChangesOfNoCluster(t *testing.T) {
 	s := open(t)
-	s.do("GET", "/cluster/token", "").wantError(t, 409, "no_cluster")
-	s.do("POST", "/cluster/remove", `{"station_id":"other"}`).wantError(t, 409, "no_cluster")
-	s.do("POST", "/cluster/recover", "").wantError(t, 409, "no_cluster")
-	s.do("POST", "/cluster/migrate", `{"object_id":"a","to_station":"other"}`).wantError(t, 409, "no_cluster")
-	s.do("POST", "/cluster/drain", "").wantError(t, 409, "no_cluster")
-	s.do("GET", "/cluster/aside", "").want(t, 200, `{"status":"ok","changes":[],"count":0}`)
-	s.do("GET", "/cluster/aside?change=a.b.1-2", "").wantError(t, 404, "no_such_conflict")
-	s.do("POST", "/cluster/aside", `{"change_id":"a.b.1-2"}`).wantError(t, 404, "no_such_conflict")
-	s.do("DELETE", "/cluster/aside?change=a.b.1-2", "").wantError(t, 404, "no_such_conflict")
-	s.do("POST", "/cluster/remove", "").wantError(t, 400, "bad_station_id")
-	s.do("POST", "/cluster/migrate", "").wantError(t, 400, "bad_object_id")
-	s.do("POST", "/cluster/migrate", `{"object_id":"a"}`).wantError(t, 400, "bad_station_id")
-	s.do("POST", "/cluster/migrate", `{"object_id":"a","to_station":"b","from_station":"."}`).wantError(t, 400, "bad_station_id")
-	s.do("POST", "/cluster/drain", `{"station_id":"."}`).wantError(t, 400, "bad_station_id")
-	s.do("POST", "/cluster/init", "no").wantError(t, 400, "bad_json")
-	s.do("POST", "/cluster/init", `{"cluster_listen":1}`).wantError(t, 400, "bad_json")
+	s.do("GET", "/api/cluster/token", "").wantError(t, 409, "no_cluster")
+	s.do("POST", "/api/cluster/remove", `{"station_id":"other"}`).wantError(t, 409, "no_cluster")
+	s.do("POST", "/api/cluster/recover", "").wantError(t, 409, "no_cluster")
+	s.do("POST", "/api/cluster/move", `{"object_id":"a","to_station":"other"}`).wantError(t, 409, "no_cluster")
+	s.do("POST", "/api/cluster/drain", "").wantError(t, 409, "no_cluster")
+	s.do("GET", "/api/cluster/conflicts", "").want(t, 200, `{"status":"ok","changes":[],"count":0}`)
+	s.do("GET", "/api/cluster/conflicts/a.b.1-2", "").wantError(t, 404, "no_such_conflict")
+	s.do("POST", "/api/cluster/conflicts/a.b.1-2/apply", "").wantError(t, 404, "no_such_conflict")
+	s.do("DELETE", "/api/cluster/conflicts/a.b.1-2", "").wantError(t, 404, "no_such_conflict")
+	s.do("POST", "/api/cluster/remove", "").wantError(t, 400, "bad_station_id")
+	s.do("POST", "/api/cluster/move", "").wantError(t, 400, "bad_object_id")
+	s.do("POST", "/api/cluster/move", `{"object_id":"a"}`).wantError(t, 400, "bad_station_id")
+	s.do("POST", "/api/cluster/move", `{"object_id":"a","to_station":"b","from_station":"."}`).wantError(t, 400, "bad_station_id")
+	s.do("POST", "/api/cluster/drain", `{"station_id":"."}`).wantError(t, 400, "bad_station_id")
+	s.do("POST", "/api/cluster/init", "no").wantError(t, 400, "bad_json")
+	s.do("POST", "/api/cluster/init", `{"cluster_listen":1}`).wantError(t, 400, "bad_json")
 }

@@ -15,7 +15,7 @@ import (
 // jobsPage is how many objects are listed, unless a client asks for another number.
 const jobsPage = 100
 
-// jobs answers /jobs. Its cursor is the last id.
+// jobs serves GET /api/jobs. Its cursor is the last id.
 func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (fields, error) {
 	q := storage.ObjectsQuery{}
 	var err error
@@ -39,7 +39,7 @@ func jobsRow(o *model.JobsOf) fields {
 	return fields{"object_id", o.Object, "state", o.State, "next", some(o.Next), "waiting", o.Waiting, "retried", o.Retried, "failed", o.Failed, "error", some(o.Why)}
 }
 
-// objectJobs answers GET ?jobs=true.
+// objectJobs serves GET /api/objects/{id}/jobs.
 func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (fields, error) {
 	l, err := x.host.ObjectJobs(ctx, object)
 	return append(
@@ -65,7 +65,7 @@ func runRow(r *model.JobRun) fields {
 	}
 }
 
-// steerJobs answers POST ?jobs=true.
+// steerJobs serves POST /api/objects/{id}/jobs.
 func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (fields, error) {
 	var sent struct {
 		Action model.JobAction `json:"action"`

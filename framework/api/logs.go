@@ -15,9 +15,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// logs answers ?logs=true, and /logs where object is empty.
+// logs serves GET /api/objects/{id}/logs, and /api/logs where object is empty.
 func (x *exchange) logs(ctx context.Context, object id.Object, p args) (fields, error) {
-	q, err := logsQuery(object, p, "logs", logsParams)
+	q, err := logsQuery(object, p, logsParams)
 	if err != nil {
 		return nil, err
 	}
@@ -43,10 +43,10 @@ func logRow(e *logs.Entry) fields {
 // logsPage is how many entries are in memory, unless a client asks for another number.
 const logsPage = 100
 
-// logsQuery reads the parameters of a look at logs: those that a flag has.
-func logsQuery(object id.Object, p args, flag, params string) (q storage.LogsQuery, err error) {
+// logsQuery parses a log query. params lists the parameters of the operation; all others filter by field.
+func logsQuery(object id.Object, p args, params string) (q storage.LogsQuery, err error) {
 	q = storage.LogsQuery{Object: object, Cursor: p["cursor"], Text: p["q"], Oldest: p["order"] == "asc"}
-	if q.Fields, err = fieldFilters(p, flag, params); err != nil {
+	if q.Fields, err = fieldFilters(p, params); err != nil {
 		return q, err
 	}
 	if err := checkOrder(p); err != nil {
@@ -65,18 +65,16 @@ func logsQuery(object id.Object, p args, flag, params string) (q storage.LogsQue
 	return q, err
 }
 
-// fieldPrefix stands before the name of a field that is also that of a parameter
-// or of a flag.
+// fieldPrefix marks a log field whose name is also the name of a parameter or an alias flag.
 const fieldPrefix = "field."
 
 // columns are what the station knows of an entry. Scripts have no fields of
 // these names that anybody would see.
 const columns = "entry_id timestamp level message object_id"
 
-// fieldFilters gives the fields that a look at a log asks for: all parameters that are neither
-// its flag nor known to it. Errors: errs.Invalid, also for what only the other look knows.
-func fieldFilters(p args, flag, params string) ([]storage.FieldFilter, error) {
-	known, reserved := strings.Fields(flag+" "+params), strings.Fields(logsParams+" "+columns)
+// fieldFilters returns a filter for each parameter that is not in params. It returns errs.Invalid for a reserved name.
+func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
+	known, reserved := strings.Fields(params), strings.Fields(logsParams+" "+columns)
 	values := map[string]string{}
 	for name, value := range p {
 		switch field, asField := strings.CutPrefix(name, fieldPrefix); {

@@ -27,32 +27,32 @@ func TestReads(t *testing.T) { synctest.Test(t, reads) }
 func reads(t *testing.T) {
 	s := open(t, "a/b.lua", logging, "c.lua", "return '<'")
 	s.do("GET", "/objects/a_b", "", "X-Request-Id: r")
-	s.do("PUT", "/objects/a_b?state=true&key=l", "9007199254740992")
-	s.do("PUT", "/objects/c?file=f", "x", "Content-Type: text/plain")
+	s.do("PUT", "/api/objects/a_b/state?key=l", "9007199254740992")
+	s.do("PUT", "/api/objects/c/files/f", "x", "Content-Type: text/plain")
 	const now = "2000-01-01T00:00:00.000000Z"
 	hash := storage.Hash([]byte("return '<'"))
 	const first = `{"entry_id":"here.1.1","timestamp":"` + now + `","level":"INFO","message":"<m>","request_id":"r","source_version":1}`
 	const second = `{"entry_id":"here.1.2","timestamp":"` + now + `","level":"ERROR","message":"<m>","a":"<","request_id":"r","source_version":1,"z":[1,2]}`
 	const source = `{"status":"ok","object_id":"c","source":"return '<'","version":1,"hash":"`
 	for target, want := range map[string]string{
-		"/objects":                                 `{"status":"ok","objects":[{"object_id":"a_b","path":"a/b.lua","file":"b.lua","version":1},{"object_id":"c","path":"c.lua","file":"c.lua","version":1}],"count":2}`,
-		"/objects?limit=1":                         `{"status":"ok","objects":[{"object_id":"a_b","path":"a/b.lua","file":"b.lua","version":1}],"count":1,"next_cursor":"a_b"}`,
-		"/objects?cursor=a_b":                      `{"status":"ok","objects":[{"object_id":"c","path":"c.lua","file":"c.lua","version":1}],"count":1}`,
-		"/objects?prefix=x":                        `{"status":"ok","objects":[],"count":0}`,
-		"/objects/c?source=true":                   source + hash + `"}`,
-		"/objects/c@here?source=true":              source + hash + `"}`,
-		"/objects/c?versions=true":                 `{"status":"ok","object_id":"c","versions":[{"version_id":1,"timestamp":"` + now + `","author":"station","message":"Read from c.lua","hash":"` + hash + `"}],"count":1}`,
-		"/objects/c?version=1":                     `{"status":"ok","object_id":"c","version":{"version_id":1,"timestamp":"` + now + `","author":"station","message":"Read from c.lua","hash":"` + hash + `","content":"return '<'"}}`,
-		"/objects/c?files=true":                    `{"status":"ok","object_id":"c","files":[{"name":"f","size":1,"type":"text/plain","hash":"` + storage.Hash([]byte("x")) + `","time":"` + now + `"}],"count":1}`,
-		"/objects/a_b?state=true":                  `{"status":"ok","object_id":"a_b","state":{"k":{"a":"<","z":1},"l":9007199254740992}}`,
-		"/objects/a_b?state=true&key=l":            `{"status":"ok","object_id":"a_b","state":{"l":9007199254740992}}`,
-		"/objects/a_b?state=true&limit=1":          `{"status":"ok","object_id":"a_b","state":{"k":{"a":"<","z":1}},"next_cursor":"` + cursorOf("k") + `"}`,
-		"/objects/c?state=true":                    `{"status":"ok","object_id":"c","state":{}}`,
-		"/objects/a_b?logs=true&limit=1&order=asc": `{"status":"ok","object_id":"a_b","logs":[` + first + `],"count":1,"next_cursor":"`,
-		"/objects/a_b?logs=true&q=m&level=error":   `{"status":"ok","object_id":"a_b","logs":[` + second + `],"count":1}`,
-		"/logs?a=%3C":                              `{"status":"ok","logs":[{"object_id":"a_b",` + second[1:] + `],"count":1}`,
-		"/objects/a_b?logs=true&level=debug":       `{"status":"ok","object_id":"a_b","logs":[],"count":0}`,
-		"/objects/c?status=true":                   `{"status":"ok","object_id":"c","running":false,"queued":0,"warm":true,"ran_twice":0,"home":"here","copies":[]}`,
+		"/api/objects":                            `{"status":"ok","objects":[{"object_id":"a_b","path":"a/b.lua","file":"b.lua","version":1},{"object_id":"c","path":"c.lua","file":"c.lua","version":1}],"count":2}`,
+		"/api/objects?limit=1":                    `{"status":"ok","objects":[{"object_id":"a_b","path":"a/b.lua","file":"b.lua","version":1}],"count":1,"next_cursor":"a_b"}`,
+		"/api/objects?cursor=a_b":                 `{"status":"ok","objects":[{"object_id":"c","path":"c.lua","file":"c.lua","version":1}],"count":1}`,
+		"/api/objects?prefix=x":                   `{"status":"ok","objects":[],"count":0}`,
+		"/api/objects/c/source":                   source + hash + `"}`,
+		"/api/objects/c@here/source":              source + hash + `"}`,
+		"/api/objects/c/versions":                 `{"status":"ok","object_id":"c","versions":[{"version_id":1,"timestamp":"` + now + `","author":"station","message":"Read from c.lua","hash":"` + hash + `"}],"count":1}`,
+		"/api/objects/c/versions/1":               `{"status":"ok","object_id":"c","version":{"version_id":1,"timestamp":"` + now + `","author":"station","message":"Read from c.lua","hash":"` + hash + `","content":"return '<'"}}`,
+		"/api/objects/c/files":                    `{"status":"ok","object_id":"c","files":[{"name":"f","size":1,"type":"text/plain","hash":"` + storage.Hash([]byte("x")) + `","time":"` + now + `"}],"count":1}`,
+		"/api/objects/a_b/state":                  `{"status":"ok","object_id":"a_b","state":{"k":{"a":"<","z":1},"l":9007199254740992}}`,
+		"/api/objects/a_b/state?key=l":            `{"status":"ok","object_id":"a_b","state":{"l":9007199254740992}}`,
+		"/api/objects/a_b/state?limit=1":          `{"status":"ok","object_id":"a_b","state":{"k":{"a":"<","z":1}},"next_cursor":"` + cursorOf("k") + `"}`,
+		"/api/objects/c/state":                    `{"status":"ok","object_id":"c","state":{}}`,
+		"/api/objects/a_b/logs?limit=1&order=asc": `{"status":"ok","object_id":"a_b","logs":[` + first + `],"count":1,"next_cursor":"`,
+		"/api/objects/a_b/logs?q=m&level=error":   `{"status":"ok","object_id":"a_b","logs":[` + second + `],"count":1}`,
+		"/api/logs?a=%3C":                         `{"status":"ok","logs":[{"object_id":"a_b",` + second[1:] + `],"count":1}`,
+		"/api/objects/a_b/logs?level=debug":       `{"status":"ok","object_id":"a_b","logs":[],"count":0}`,
+		"/api/objects/c/status":                   `{"status":"ok","object_id":"c","running":false,"queued":0,"warm":true,"ran_twice":0,"home":"here","copies":[]}`,
 	} {
 		got := s.do("GET", target, "")
 		if got.StatusCode != 200 || got.Header.Get("Content-Type") != "application/json" {
@@ -96,7 +96,7 @@ func TestLogParameters(t *testing.T) {
 		if want.Limit == 0 {
 			want.Limit = 100
 		}
-		if got := s.do("GET", "/objects/a?logs=true"+query, ""); got.StatusCode != 200 {
+		if got := s.do("GET", "/api/objects/a/logs?"+query, ""); got.StatusCode != 200 {
 			t.Fatalf("%q gave %d %s", query, got.StatusCode, got.body)
 		}
 		asked := *s.store.asked.Load()
@@ -109,10 +109,10 @@ func TestLogParameters(t *testing.T) {
 	for i := range storage.MaxFields + 1 {
 		many += "&f" + itoa(i) + "=x"
 	}
-	s.do("GET", "/objects/a?logs=true"+many, "").wantError(t, 400, "bad_field")
-	s.do("GET", "/objects/a?logs=true&cursor=x", "").wantError(t, 400, "bad_cursor")
+	s.do("GET", "/api/objects/a/logs?"+many, "").wantError(t, 400, "bad_field")
+	s.do("GET", "/api/objects/a/logs?cursor=x", "").wantError(t, 400, "bad_cursor")
 	for _, name := range []string{"message", "timestamp", "entry_id"} {
-		got := s.do("GET", "/objects/a?logs=true&"+name+"=1", "")
+		got := s.do("GET", "/api/objects/a/logs?"+name+"=1", "")
 		got.wantError(t, 400, "unknown_parameter")
 		if !strings.Contains(got.body, `\"`+name+`\"`) {
 			t.Errorf("the error does not name %s: %s", name, got.body)

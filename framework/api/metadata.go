@@ -2,6 +2,7 @@ package api
 
 import (
 	"context"
+	"net/http"
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
@@ -10,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// metadata answers ?metadata=true: what the script declares, then what the station knows.
+// metadata serves GET /api/objects/{id}: what the script declares, then what the station knows.
 func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (fields, error) {
 	m, err := x.Sources.Metadata(ctx, x.Caller, object)
 	if err != nil {
@@ -34,7 +35,7 @@ func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (fiel
 	return fields{"metadata", append(known.others(m.Declared), known...)}, nil
 }
 
-// status answers ?status=true.
+// status serves GET /api/objects/{id}/status.
 func (x *exchange) status(ctx context.Context, object id.Object, _ args) (fields, error) {
 	s, err := x.Kernel.Status(object)
 	if err != nil {
@@ -52,15 +53,13 @@ func (x *exchange) status(ctx context.Context, object id.Object, _ args) (fields
 	}, nil
 }
 
-// test answers ?test=true. Tests that fail are an answer like any other: the
-// request did what it asked for.
+// test serves POST /api/objects/{id}/test. It runs the tests of the draft in the body or, without a body, of the live version.
+// Failed tests are part of a successful response, but a draft that could not be saved is an error.
 func (x *exchange) test(ctx context.Context, object id.Object, _ args) (fields, error) {
-	report, err := x.Sources.Test(ctx, object)
-	return reportFields(&report), err
-}
-
-// testDraft answers POST ?test=true. A source that would not be saved is an error, as if it had been put.
-func (x *exchange) testDraft(ctx context.Context, object id.Object, _ args) (fields, error) {
+	if x.r.Method != http.MethodPost || x.r.ContentLength == 0 { // the alias ?test=true is a GET
+		report, err := x.Sources.Test(ctx, object)
+		return reportFields(&report), err
+	}
 	p, err := x.sentSource(object)
 	if err != nil {
 		return nil, err

@@ -11,37 +11,20 @@ import (
 // jsonObject is an object of the document.
 type jsonObject = map[string]any
 
-// openapi answers /openapi.json: the table of operations and the objects in service, as OpenAPI 3.1.
-// That tells operations apart by path and method alone, so what a flag asks for stands in x-flags.
+// openapi serves GET /api/openapi.json, an OpenAPI 3.1 description of the operations and of the objects in service.
 func (x *exchange) openapi(ctx context.Context, _ id.Object, p args) (fields, error) {
-	paths := map[string]jsonObject{}
-	for at := range x.rows {
-		paths[at.path] = jsonObject{}
+	paths := map[string]jsonObject{callPath: (&route{path: callPath, methods: methods}).describe()}
+	for _, r := range x.routes {
+		paths[r.path] = r.describe()
 	}
-	for at, r := range x.rows {
-		item := paths[at.path]
-		if at.flag != "" {
-			flags, _ := item["x-flags"].(jsonObject)
-			if flags == nil {
-				flags = jsonObject{}
-				item["x-flags"] = flags
-			}
-			flags[at.flag] = r.describe(at)
-			continue
-		}
-		for method, operation := range r.describe(at) {
-			item[method] = operation
-		}
-	}
-	paths[objectPath]["parameters"] = []jsonObject{{"name": "id", "in": "path", "required": true, "schema": jsonObject{"type": "string"}}}
 	list, _ := x.Sources.Page(storage.ObjectsQuery{Prefix: p["prefix"]})
 	for _, o := range list {
 		d, err := x.Sources.DeclaredBy(ctx, o.Object)
 		if err != nil {
 			return nil, err
 		}
-		at := address{path: "/objects/" + string(o.Object)}
-		paths[at.path] = (&row{methods: d.Methods}).describe(at)
+		r := route{path: "/objects/" + string(o.Object), methods: d.Methods}
+		paths[r.path] = r.describe()
 	}
 	text, err := textOf(fields{
 		"openapi", "3.1.0",
@@ -54,13 +37,22 @@ func (x *exchange) openapi(ctx context.Context, _ id.Object, p args) (fields, er
 	return nil, err
 }
 
-// describe gives the operations of a row by their methods in small letters.
-func (r *row) describe(at address) jsonObject {
+// describe returns the route's OpenAPI path item.
+func (r *route) describe() jsonObject {
 	all := jsonObject{}
+	var inPath []jsonObject
+	for segment := range strings.SplitSeq(r.path, "/") {
+		if name := strings.Trim(segment, "{}"); name != segment {
+			inPath = append(inPath, jsonObject{"name": name, "in": "path", "required": true, "schema": jsonObject{"type": "string"}})
+		}
+	}
+	if len(inPath) > 0 {
+		all["parameters"] = inPath
+	}
 	for _, method := range r.methods {
 		key := strings.ToLower(method)
 		operation := jsonObject{
-			"operationId": key + strings.NewReplacer("/", "_", "{", "", "}", "").Replace(at.path+"_"+at.flag),
+			"operationId": key + strings.NewReplacer("/", "_", "{", "", "}", "").Replace(r.path),
 			"responses":   jsonObject{"default": jsonObject{"description": "The answer, or an error as JSON."}},
 		}
 		var parameters []jsonObject

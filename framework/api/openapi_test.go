@@ -17,7 +17,7 @@ func TestOpenAPI(t *testing.T) {
 		scripts = append(scripts, fmt.Sprintf("o%03d.lua", i), "function GET() end")
 	}
 	s := open(t, scripts...)
-	a := s.do("GET", "/openapi.json?prefix=o", "")
+	a := s.do("GET", "/api/openapi.json?prefix=o", "")
 	schema, err := jsonschema.NewCompiler().Compile("testdata/openapi-3.1.json")
 	must(t, err)
 	value, err := jsonschema.UnmarshalJSON(strings.NewReader(a.body))
@@ -29,18 +29,10 @@ func TestOpenAPI(t *testing.T) {
 		Paths map[string]map[string]json.RawMessage
 	}
 	must(t, json.Unmarshal([]byte(a.body), &document))
-	for _, op := range table {
-		method, target, _ := strings.Cut(op.on, " ")
-		path, flag, flagged := strings.Cut(target, "?")
-		methods := document.Paths[path]
-		if flagged {
-			flag, _, _ = strings.Cut(flag, "=")
-			var flags map[string]map[string]json.RawMessage
-			must(t, json.Unmarshal(methods["x-flags"], &flags))
-			methods = flags[flag]
-		}
-		if methods[strings.ToLower(method)] == nil {
-			t.Errorf("the document lacks %s", op.on)
+	for _, op := range operations {
+		method, path, _ := strings.Cut(op.pattern, " ")
+		if document.Paths[path][strings.ToLower(method)] == nil {
+			t.Errorf("the document lacks %s", op.pattern)
 		}
 	}
 	for i := range objects {

@@ -48,7 +48,7 @@ func TestTransfersPerClient(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := open(t, "a.lua", transfers)
-				s.do("PUT", "/objects/a?file=f", "content")
+				s.do("PUT", "/api/objects/a/files/f", "content")
 				door := s.at(server.Serving{ObjectsOnly: true, UploadsPerClient: 1, DownloadsPerClient: 1})
 				resume := make(chan struct{})
 				for _, address := range []string{"192.0.2.1", "2001:db8::1"} {

@@ -29,8 +29,8 @@ func TestQueryMalformed(t *testing.T) {
 		if diff := cmp.Diff(want, s.do("GET", "/objects/a?"+q, "").seen(t).Query); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", q, diff)
 		}
-		s.do("GET", "/objects?"+q, "").wantError(t, 400, "bad_query")
-		s.do("DELETE", "/objects/a?state=true&key="+q, "").wantError(t, 400, "bad_query")
+		s.do("GET", "/api/objects?"+q, "").wantError(t, 400, "bad_query")
+		s.do("DELETE", "/api/objects/a/state?key="+q, "").wantError(t, 400, "bad_query")
 	}
 	s.do("GET", "/objects/a?"+strings.Repeat("a&", maxFields+1), "").wantError(t, 413, "too_large")
 	s.wantCalls("a", calls)
@@ -261,23 +261,27 @@ func TestFlags(t *testing.T) {
 	refused := func(method, code string, status int, targets ...string) {
 		t.Helper()
 		for _, target := range targets {
-			s.do(method, "/objects"+target, "1").wantError(t, status, code)
+			s.do(method, "/api/objects"+target, "1").wantError(t, status, code)
 		}
 	}
-	refused("GET", "unknown_parameter", 400, "?x=1", "/a?source=true&x=1", "/a?versions=true&x=1", "/a?version=1&x=1", "/a?source=true&key=1", "/a?state=true&level=INFO",
-		"/a?logs=true&entry_id=x", "/a?test=true&name=x", "/a?diff=1..2&x=1", "/a?metadata=true&x=1", "/a?files=true&x=1", "/a?file=x&prefix=x", "/a?status=true&x=1")
-	refused("GET", "bad_parameter", 400, "/a?source=true&logs=true", "/a?version=1&state=true", "/a?state=true&key=k&prefix=p", "/a?logs=true&limit=0", "/a?logs=true&limit=1001",
-		"/a?logs=true&limit=x", "/a?logs=true&level=LOUD", "/a?logs=true&level=", "/a?logs=true&order=up", "/a?logs=true&since=", "/a?logs=true&since=yesterday", "/a?logs=true&until=2026-01-31",
-		"/a?logs=true&until=-1", "/a?logs=true&since=1.", "/a?logs=true&since=0x1", "/a?logs=true&since=1969-12-31T23:59:59Z", "/a?logs=true&until=253402300800",
-		"/a?logs=true&since=1.0000000001", "/a?state=true&limit=-1")
-	refused("GET", "bad_cursor", 400, "?cursor=A", "/a?files=true&cursor=*", "/a?state=true&cursor=*", "/a?state=true&cursor=_w")
+	refused("GET", "unknown_parameter", 400, "?x=1", "/a/source?x=1", "/a/versions?x=1", "/a/versions/1?x=1", "/a/source?key=1", "/a/state?level=INFO",
+		"/a/logs?entry_id=x", "/a/diff?from=1&to=2&x=1", "/a?x=1", "/a/files?x=1", "/a/files/x?prefix=x", "/a/status?x=1")
+	refused("GET", "bad_parameter", 400, "/a/state?key=k&prefix=p", "/a/logs?limit=0", "/a/logs?limit=1001",
+		"/a/logs?limit=x", "/a/logs?level=LOUD", "/a/logs?level=", "/a/logs?order=up", "/a/logs?since=", "/a/logs?since=yesterday", "/a/logs?until=2026-01-31",
+		"/a/logs?until=-1", "/a/logs?since=1.", "/a/logs?since=0x1", "/a/logs?since=1969-12-31T23:59:59Z", "/a/logs?until=253402300800",
+		"/a/logs?since=1.0000000001", "/a/state?limit=-1")
+	refused("GET", "bad_cursor", 400, "?cursor=A", "/a/files?cursor=*", "/a/state?cursor=*", "/a/state?cursor=_w")
 	for _, method := range []string{"PUT", "DELETE"} {
-		refused(method, "bad_parameter", 400, "/a?state=true")
-		refused(method, "unknown_parameter", 400, "/a?state=true&key=k&prefix=k")
-		refused(method, "no_such_station", 404, "/a@there?state=true&key=k", "/a@there?file=f")
+		refused(method, "bad_parameter", 400, "/a/state")
+		refused(method, "unknown_parameter", 400, "/a/state?key=k&prefix=k")
+		refused(method, "no_such_station", 404, "/a@there/state?key=k", "/a@there/files/f")
 	}
-	refused("GET", "no_such_station", 404, "/a@there?source=true")
-	if got := s.do("GET", "/objects/a?state=true&q=x&user=eve&q=y", ""); !strings.Contains(got.body, `\"q\", \"user\";`) {
+	refused("GET", "no_such_station", 404, "/a@there/source")
+	refused("POST", "unknown_parameter", 400, "/a/test?name=x")
+	s.do("GET", "/objects/a?test=true&name=x", "").wantError(t, 400, "unknown_parameter")
+	s.do("GET", "/objects/a?source=true&logs=true", "").wantError(t, 400, "bad_parameter")
+	s.do("GET", "/objects/a?version=1&state=true", "").wantError(t, 400, "bad_parameter")
+	if got := s.do("GET", "/api/objects/a/state?q=x&user=eve&q=y", ""); !strings.Contains(got.body, `\"q\", \"user\";`) {
 		t.Errorf("the error does not name the parameters: %s", got.body)
 	}
 	s.wantCalls("a", 0)

@@ -120,7 +120,7 @@ function PATCH() return files.response("none") end`)
 		{s.do("GET", "/objects/fails", ""), 404, "object"}, {s.do("POST", "/objects/fails", ""), 500, "object"}, {s.do("PUT", "/objects/fails", ""), 500, "object"},
 		{s.do("PATCH", "/objects/fails", ""), 404, "object"}, {s.do("GET", "/objects/broken", ""), 422, "object"},
 		{s.do("DELETE", "/objects/fails", ""), 405, "station"}, {s.do("GET", "/objects/none", ""), 404, "station"}, {s.do("GET", "/objects/No", ""), 400, "station"},
-		{s.do("GET", "/objects/fails?state=true&limit=0", ""), 400, "station"}, {s.do("PUT", "/objects/fails?source=true", `{"code":"x("}`, asJSON), 422, "object"},
+		{s.do("GET", "/api/objects/fails/state?limit=0", ""), 400, "station"}, {s.do("PUT", "/api/objects/fails/source", `{"code":"x("}`, asJSON), 422, "object"},
 	} {
 		if from := strings.Join(c.got.Header["X-Error-From"], ","); from != c.from || c.got.StatusCode != c.status {
 			t.Errorf("%s %s: %d from %q, want %d from %q", c.got.Request.Method, c.got.Request.RequestURI, c.got.StatusCode, from, c.status, c.from)
@@ -142,7 +142,7 @@ func TestHead(t *testing.T) {
 		t.Errorf("HEAD claims a length that nobody knows: %v", got.Header)
 	}
 	s.do("HEAD", "/objects/none", "").wantError(t, 404, "")
-	s.do("HEAD", "/objects", "").want(t, 200, "")
+	s.do("HEAD", "/api/objects", "").want(t, 200, "")
 }
 
 func TestStatus(t *testing.T) {
@@ -160,13 +160,13 @@ func TestStatus(t *testing.T) {
 // TestPanic: a fault of the station costs one request, and its client learns nothing of it.
 func TestPanic(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	s.Handler.(*listener).rows[address{path: "/objects"}].ops["GET"] = &operation{needs: read, params: "late", serve: func(x *exchange, _ context.Context, _ id.Object, p args) (fields, error) {
+	s.Handler.(*listener).routes.byPattern("/api/objects").ops["GET"] = &operation{needs: read, params: "late", serve: func(x *exchange, _ context.Context, _ id.Object, p args) (fields, error) {
 		if _, late := p["late"]; late {
 			x.sendJSON(200, fields{"half", "one"})
 		}
 		panic("secret")
 	}}
-	got := s.do("GET", "/objects", "")
+	got := s.do("GET", "/api/objects", "")
 	got.wantError(t, 500, "internal")
 	if strings.Contains(got.body, "secret") || strings.Contains(got.body, "goroutine") {
 		t.Errorf("the client sees %s", got.body)
@@ -174,7 +174,7 @@ func TestPanic(t *testing.T) {
 	if log := s.log.String(); !strings.Contains(log, "secret") || !strings.Contains(log, got.Header.Get("X-Request-Id")) {
 		t.Errorf("the log lacks the panic or its request: %s", log)
 	}
-	if got := s.do("GET", "/objects?late=1", ""); !got.broken {
+	if got := s.do("GET", "/api/objects?late=1", ""); !got.broken {
 		t.Errorf("an answer that was cut looks whole: %q", got.body)
 	}
 }
@@ -183,7 +183,7 @@ func TestPanic(t *testing.T) {
 func TestCauseIsLogged(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.store.fail(errors.New("the cause"))
-	got := s.do("GET", "/objects/a?logs=true", "")
+	got := s.do("GET", "/api/objects/a/logs", "")
 	got.wantError(t, 500, "internal")
 	if log := s.log.String(); !strings.Contains(log, "the cause") || !strings.Contains(log, got.Header.Get("X-Request-Id")) || strings.Contains(got.body, "the cause") {
 		t.Errorf("the client sees %s, the log is: %s", got.body, log)

@@ -3,11 +3,14 @@ package api
 import (
 	"maps"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/dbbasic/station/framework/server"
 )
 
 // rowsOfThePage gives the first cell of each row of a table in HTTP.md, with the second.
@@ -27,117 +30,176 @@ func rowsOfThePage(t *testing.T, head string) map[string]string {
 	return rows
 }
 
+// fillPath replaces the path parameters of a pattern with sample values.
+var fillPath = strings.NewReplacer("{id}", "a", "{n}", "1", "{name}", "f").Replace
+
 // TestRoutesOfThePage compares the table "Paths" of HTTP.md with what is served, both ways.
 func TestRoutesOfThePage(t *testing.T) {
-	named, served := rowsOfThePage(t, "## Paths\n| path | methods | does |\n|---|---|---|\n"), newRows()
-	for _, op := range table {
-		_, path, _ := strings.Cut(op.on, " ")
-		if want := strings.Join(rowOn(served, op.on).methods, ", "); named[path] != want {
-			t.Errorf("HTTP.md gives %s the methods %q, it has %q", path, named[path], want)
+	named := rowsOfThePage(t, "## Paths\n| path | methods | does |\n|---|---|---|\n")
+	served := append(newRouter(), &route{path: callPath, methods: methods})
+	for _, r := range served {
+		if want := strings.Join(r.methods, ", "); named[r.path] != want {
+			t.Errorf("HTTP.md lists the methods %q for %s, want %q", named[r.path], r.path, want)
 		}
 	}
 	if len(named) != len(served) {
-		t.Errorf("HTTP.md names %d paths and flags, and %d are served: %q", len(named), len(served), slices.Sorted(maps.Keys(named)))
+		t.Errorf("HTTP.md lists %d paths, but %d are served: %q", len(named), len(served), slices.Sorted(maps.Keys(named)))
 	}
 }
 
-func rowOn(rows map[address]*row, on string) *row {
-	_, target, _ := strings.Cut(on, " ")
-	path, query, _ := strings.Cut(target, "?")
-	flag, _, _ := strings.Cut(query, "=")
-	return rows[address{path, flag}]
-}
-
-// TestParametersOfThePage: the table of parameters in HTTP.md has a row for each look,
-// which names all of its parameters.
+// TestParametersOfThePage checks that HTTP.md lists the query parameters of every GET operation.
 func TestParametersOfThePage(t *testing.T) {
 	rows := rowsOfThePage(t, "\n| | parameters |\n|---|---|\n")
-	for _, op := range table {
-		look, looks := strings.CutPrefix(op.on, "GET ")
-		if !looks || !strings.Contains(look, "?") && op.params == "" {
+	for _, op := range operations {
+		path, isGet := strings.CutPrefix(op.pattern, "GET ")
+		if !isGet || op.params == "" {
 			continue
 		}
-		look = strings.TrimPrefix(look, objectPath+"?")
-		row, is := rows[look]
-		if !is || op.params == "" && row != "none" {
-			t.Errorf("under \"Looking at objects\", HTTP.md says %q of the parameters of %s; it needs a row that names them, or \"none\"", row, look)
+		row, listed := rows[path]
+		if !listed {
+			t.Errorf("HTTP.md needs a row for %s under \"Looking at objects\"", path)
 		}
 		for name := range strings.FieldsSeq(op.params) {
 			if name != "*" && !strings.Contains(row, "`"+name+"`") {
-				t.Errorf("the row of %s lacks %s: %q", look, name, row)
+				t.Errorf("the row of %s lacks %s: %q", path, name, row)
 			}
 		}
-		delete(rows, look)
+		delete(rows, path)
 	}
-	for look := range rows {
-		t.Errorf("HTTP.md has a row of %s, which takes no parameters", look)
+	for path := range rows {
+		t.Errorf("HTTP.md has a row for %s, which takes no parameters", path)
 	}
 }
 
-// TestRoutesAreServed asks for each row: OPTIONS tells its methods, and those
-// that it does not have are refused.
+// TestRoutesAreServed checks that OPTIONS lists the methods of each route and that all other methods are refused.
 func TestRoutesAreServed(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	for _, op := range table {
-		r := rowOn(newRows(), op.on)
-		_, target, _ := strings.Cut(op.on, " ")
-		target = strings.NewReplacer("{id}", "a", "A..B", "1..").Replace(target)
-		allow := strings.Join(r.methods, ", ")
+	for _, r := range newRouter() {
+		target, allow := fillPath(r.path), strings.Join(r.methods, ", ")
 		if a := s.do(http.MethodOptions, target, ""); a.StatusCode != http.StatusNoContent || a.Header.Get("Allow") != allow {
 			t.Errorf("OPTIONS %s: %d %q, want 204 %q", target, a.StatusCode, a.Header.Get("Allow"), allow)
 		}
 		for _, method := range methods {
-			if op := r.ops[method]; op != nil && op.time == endless && method == http.MethodGet || r.flag == "object" && method == http.MethodDelete {
-				continue // one has no end, and the other takes the object away
+			op := r.ops[method]
+			neverEnds := op != nil && op.timeout == endless && method == http.MethodGet
+			if neverEnds || r.path == objectPath && method == http.MethodDelete {
+				continue
 			}
-			if a := s.do(method, target, ""); (a.StatusCode == http.StatusMethodNotAllowed) == slices.Contains(r.methods, method) {
-				t.Errorf("%s %s: %d, though it has %s", method, target, a.StatusCode, allow)
+			a := s.do(method, target, "")
+			refused := a.StatusCode == http.StatusMethodNotAllowed
+			if refused == slices.Contains(r.methods, method) || refused && a.Header.Get("Allow") != allow {
+				t.Errorf("%s %s: %d with Allow %q, but the route has %s", method, target, a.StatusCode, a.Header.Get("Allow"), allow)
 			}
 		}
 	}
 	s.wantCalls("a", 0)
 }
 
-// TestRoutesAreSound: each row is there once, says which station answers if it is about an object,
-// and has no parameter that is a flag.
+// TestRoutesAreSound checks that operations are unique, that those on an object have a placement, and that every alias
+// names an operation.
 func TestRoutesAreSound(t *testing.T) {
-	seen, rows := map[string]bool{}, newRows()
-	for _, op := range table {
-		if seen[op.on] {
-			t.Errorf("%s is there twice", op.on)
+	seen, routes := map[string]bool{}, newRouter()
+	for _, op := range operations {
+		if seen[op.pattern] {
+			t.Errorf("%s is defined twice", op.pattern)
 		}
-		seen[op.on] = true
-		about := strings.Contains(op.on, objectPath)
-		if about != slices.Contains([]site{home, newest, asked}, op.at) {
-			t.Errorf("%s is answered %q: what is about an object is answered by its home or by the station that was asked", op.on, op.at)
+		seen[op.pattern] = true
+		_, path, _ := strings.Cut(op.pattern, " ")
+		if strings.HasPrefix(path, objectPath) != slices.Contains([]placement{home, syncedHome, anyStation}, op.at) {
+			t.Errorf("%s has the placement %q; exactly the operations on an object need one", op.pattern, op.at)
 		}
-		for name := range strings.FieldsSeq(op.params) {
-			if about && rows[address{objectPath, name}] != nil {
-				t.Errorf("%s: the parameter %q is a flag", op.on, name)
-			}
+		if r, _ := routes.find(fillPath(path)); r == nil || r.path != path {
+			t.Errorf("%s is hidden by another route", op.pattern)
+		}
+	}
+	for _, alias := range flagAliases {
+		if !seen[alias.pattern] {
+			t.Errorf("the flag %s selects the unknown operation %s", alias.flag, alias.pattern)
+		}
+	}
+	for alias, path := range pathAliases {
+		if routes.byPattern(path) == nil {
+			t.Errorf("%s is an alias of the unknown path %s", alias, path)
 		}
 	}
 }
 
-// TestParametersAreThose: what a row names is taken, anything else is refused.
+// TestParametersAreThose checks that an operation accepts the parameters in its row and refuses all others.
 func TestParametersAreThose(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	for _, op := range table {
-		if op.time == endless { // TestChangesParameters
+	for _, op := range operations {
+		if op.timeout == endless { // see TestChangesParameters
 			continue
 		}
-		method, target, _ := strings.Cut(strings.Replace(op.on, "{id}", "a", 1), " ")
-		sep := "?"
-		if strings.Contains(target, "?") {
-			sep = "&"
-		}
+		method, target, _ := strings.Cut(fillPath(op.pattern), " ")
 		for name := range strings.FieldsSeq(op.params) {
-			if got := s.do(method, target+sep+name+"=1", ""); strings.Contains(got.body, "unknown_parameter") {
-				t.Errorf("%s does not take %s: %s", op.on, name, got.body)
+			if got := s.do(method, target+"?"+name+"=1", ""); strings.Contains(got.body, "unknown_parameter") {
+				t.Errorf("%s does not accept %s: %s", op.pattern, name, got.body)
 			}
 		}
-		if got := s.do(method, target+sep+"surely_not=1", ""); !strings.Contains(op.params, "*") && !strings.Contains(got.body, "unknown_parameter") {
-			t.Errorf("%s takes anything: %d %s", op.on, got.StatusCode, got.body)
+		got := s.do(method, target+"?surely_not=1", "")
+		if !strings.Contains(op.params, "*") && !strings.Contains(got.body, "unknown_parameter") {
+			t.Errorf("%s accepts any parameter: %d %s", op.pattern, got.StatusCode, got.body)
 		}
 	}
+}
+
+// TestUnknownPaths checks that paths are matched exactly and that the error points to the right one.
+func TestUnknownPaths(t *testing.T) {
+	s := open(t, "a.lua", echo)
+	for path, hint := range map[string]string{
+		"/try":                        "Did you mean /api/try?",
+		"/cluster/token":              "Did you mean /api/cluster/token?",
+		"/objects/a/state":            "Did you mean /api/objects/a/state?",
+		"/figures":                    "/api/openapi.json",
+		"/api":                        "/api/openapi.json",
+		"/api/objects/a/":             "/api/openapi.json", // a browser makes this of /api/objects/a/files/..
+		"/api/objects/a/state/k":      "/api/openapi.json",
+		"/api/objects/a/versions/1/2": "/api/openapi.json",
+		"/api//objects":               "/api/openapi.json",
+	} {
+		got := s.do("DELETE", path, "")
+		got.wantError(t, 404, "no_such_path")
+		if !strings.Contains(got.body, hint) {
+			t.Errorf("%s: the error lacks %q: %s", path, hint, got.body)
+		}
+	}
+	s.do("DELETE", "/api/objects/a%2Fstate", "").wantError(t, 400, "bad_object_id")
+	s.do("DELETE", "/api/objects/a/files/..", "").wantError(t, 400, "bad_file_name")
+	s.do("GET", "/objects/a", "").seen(t)
+}
+
+// TestFileNamesInPaths checks that a name survives escaping, whether or not its slashes are escaped.
+func TestFileNamesInPaths(t *testing.T) {
+	s := open(t, "a.lua", echo)
+	for _, name := range []string{"x/y/z", "a b+c", "100%", "a%2Fb", "what?", "#1", "ä;&=", "state", "{name}"} {
+		escaped := url.PathEscape(name)
+		if got := s.do("PUT", "/api/objects/a/files/"+escaped, name); got.StatusCode != http.StatusCreated {
+			t.Errorf("PUT of %q: %d %s", name, got.StatusCode, got.body)
+		}
+		s.do("GET", "/api/objects/a/files/"+strings.ReplaceAll(escaped, "%2F", "/"), "").want(t, 200, name)
+		s.do("GET", "/objects/a?file="+url.QueryEscape(name), "").want(t, 200, name)
+	}
+}
+
+// TestStoredFilesAreNotConsoleCode checks that a stored file cannot run with the console's origin.
+func TestStoredFilesAreNotConsoleCode(t *testing.T) {
+	s := open(t, "a.lua", echo)
+	s.do("PUT", "/api/objects/a/files/app.js", "alert(1)", "Content-Type: text/javascript")
+	for _, target := range []string{"/api/objects/a/files/app.js", "/objects/a?file=app.js"} {
+		for _, destination := range codeDestinations {
+			s.do("GET", target, "", "Sec-Fetch-Site: same-origin", "Sec-Fetch-Dest: "+destination).wantError(t, 403, "cross_origin")
+		}
+		header := s.do("GET", target, "").Header
+		if header.Get("Content-Security-Policy") != sandbox[0] || !strings.HasPrefix(header.Get("Content-Disposition"), "attachment") {
+			t.Errorf("%s is not a sandboxed download: %v", target, header)
+		}
+	}
+}
+
+// TestSiteOwnsAPIPaths checks that a site's script receives requests below /api/, on both listeners.
+func TestSiteOwnsAPIPaths(t *testing.T) {
+	s := open(t, "a.lua", `object.access = "public" route("GET /api/objects", function() return "mine" end)`)
+	s.do("GET", "/api/objects", "", "Host: a.localhost").want(t, 200, "mine")
+	s.at(server.Serving{ObjectsOnly: true}).do("GET", "/api/objects", "", "Host: a.localhost").want(t, 200, "mine")
 }

@@ -18,7 +18,7 @@ func versionOf(n int) string { return "function GET() return '" + itoa(n) + "' e
 // put puts a source into service.
 func (s *station) put(object, code string, headers ...string) answer {
 	s.t.Helper()
-	return s.do("PUT", "/objects/"+object+"?source=true", `{"code":"`+code+`"}`, append(headers, asJSON)...)
+	return s.do("PUT", "/api/objects/"+object+"/source", `{"code":"`+code+`"}`, append(headers, asJSON)...)
 }
 
 // withSource gives a station with an object that has two versions.
@@ -32,20 +32,20 @@ func withSource(t *testing.T) *station {
 // TestPutSource: what a source is sent as, and what its answer says.
 func TestPutSource(t *testing.T) {
 	s := withSource(t)
-	got := s.do("PUT", "/objects/a@here?source=true", `{"code":"`+versionOf(3)+`","author":"me","message":"why","object_id":"a"}`, asJSON)
+	got := s.do("PUT", "/api/objects/a@here/source", `{"code":"`+versionOf(3)+`","author":"me","message":"why","object_id":"a"}`, asJSON)
 	got.want(t, 200, `{"status":"ok","message":"Version 3 is live","version_id":3,"object_id":"a"}`)
 	tag := `"` + storage.Hash([]byte(versionOf(3))) + `"`
-	if sent, read := got.Header.Get("ETag"), s.do("GET", "/objects/a?source=true", "").Header.Get("ETag"); sent != tag || read != tag {
+	if sent, read := got.Header.Get("ETag"), s.do("GET", "/api/objects/a/source", "").Header.Get("ETag"); sent != tag || read != tag {
 		t.Errorf("the ETag is %s and then %s, want %s", sent, read, tag)
 	}
 	s.do("GET", "/objects/a", "").want(t, 200, "3")
-	if got := s.do("GET", "/objects/a?version=3", "").body; !strings.Contains(got, `"author":"me","message":"why"`) {
+	if got := s.do("GET", "/api/objects/a/versions/3", "").body; !strings.Contains(got, `"author":"me","message":"why"`) {
 		t.Errorf("the version is %s", got)
 	}
 	s.put("a", versionOf(3)).want(t, 200, `{"status":"ok","message":"Nothing has changed: version 3 has this text","version_id":3,"object_id":"a"}`)
 	// curl sends JSON as a form, and a client may leave the type out
 	for i, header := range []string{"Content-Type: " + formType, "X: y", "Content-Type: application/vnd.x+json; charset=utf-8"} {
-		if got := s.do("PUT", "/objects/b?source=true", `{"code":"`+versionOf(i)+`"}`, header); got.StatusCode != 200 {
+		if got := s.do("PUT", "/api/objects/b/source", `{"code":"`+versionOf(i)+`"}`, header); got.StatusCode != 200 {
 			t.Errorf("with %q: %d %s", header, got.StatusCode, got.body)
 		}
 	}
@@ -57,60 +57,63 @@ func TestSourceNotUTF8(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	s := withSource(t)
-	s.do("PUT", "/objects/a?source=true", "{\"code\":\"-- caf\xe9\"}", asJSON).wantError(t, 400, "bad_json")
+	s.do("PUT", "/api/objects/a/source", "{\"code\":\"-- caf\xe9\"}", asJSON).wantError(t, 400, "bad_json")
 }
 
 func TestPutSourceRefused(t *testing.T) {
 	s := withSource(t)
-	before := s.do("GET", "/objects/a?versions=true", "").body
+	before := s.do("GET", "/api/objects/a/versions", "").body
 	for _, c := range []struct {
 		name, method, path, body, header string
 		status                           int
 		code                             string
 	}{
-		{"no body", "PUT", "a?source=true", "", asJSON, 415, "unsupported_content_type"},
-		{"text", "PUT", "a?source=true", "return 1", "Content-Type: text/plain", 415, "unsupported_content_type"},
-		{"a form", "PUT", "a?source=true", "code=1", "Content-Type: " + formType, 415, "unsupported_content_type"},
-		{"a form with files", "PUT", "a?source=true", formPart(`name="code"; filename="a"`, "", "x") + formEnd, multiPart, 415, "unsupported_content_type"},
-		{"broken JSON", "PUT", "a?source=true", `{"code":`, asJSON, 400, "bad_json"},
-		{"a list", "PUT", "a?source=true", `[]`, asJSON, 400, "bad_json"},
-		{"a number", "PUT", "a?source=true", `{"code":1}`, asJSON, 400, "bad_json"},
-		{"no code", "PUT", "a?source=true", `{"Code":""}`, asJSON, 400, "missing_code"},
-		{"null", "PUT", "a?source=true", `{"code":null}`, asJSON, 400, "missing_code"},
-		{"too large", "PUT", "a?source=true", `{"code":"` + strings.Repeat("x", maxBody) + `"}`, asJSON, 413, "too_large"},
-		{"a parameter", "PUT", "a?source=true&x=1", `{"code":""}`, asJSON, 400, "unknown_parameter"},
-		{"another station", "PUT", "a@there?source=true", `{"code":""}`, asJSON, 404, "no_such_station"},
-		{"a script that does not load", "PUT", "a?source=true", `{"code":"x("}`, asJSON, 422, "source_invalid"},
-		{"another version", "PUT", "a?source=true", `{"code":"` + versionOf(9) + `"}`, `If-Match: "` + storage.Hash([]byte(versionOf(1))) + `"`, 412, "precondition_failed"},
-		{"a weak tag", "PUT", "a?source=true", `{"code":""}`, `If-Match: W/"x"`, 400, "bad_if_match"},
-		{"two tags", "PUT", "a?source=true", `{"code":""}`, `If-Match: "x", "y"`, 400, "bad_if_match"},
-		{"an object that must be there", "PUT", "none?source=true", `{"code":""}`, "If-Match: *", 412, "precondition_failed"},
-		{"one that must not", "PUT", "a?source=true", `{"code":""}`, "If-None-Match: *", 400, "bad_if_match"},
-		{"a diff of one version", "GET", "a?diff=1", "", asJSON, 400, "bad_version"},
-		{"a diff from nowhere", "GET", "a?diff=..2", "", asJSON, 400, "bad_version"},
-		{"a diff from version 0", "GET", "a?diff=0..2", "", asJSON, 400, "bad_version"},
-		{"a diff to version 0", "GET", "a?diff=1..0", "", asJSON, 400, "bad_version"},
-		{"a diff of three versions", "GET", "a?diff=1..2..3", "", asJSON, 400, "bad_version"},
-		{"a diff on another station", "GET", "a@there?diff=1..2", "", asJSON, 404, "no_such_station"},
-		{"a deletion with a parameter", "DELETE", "a?object=true&x=1", "", asJSON, 400, "unknown_parameter"},
-		{"a deletion elsewhere", "DELETE", "a@there?object=true", "", asJSON, 404, "no_such_station"},
-		{"a deletion of another version", "DELETE", "a?object=true", "", `If-Match: "x"`, 412, "precondition_failed"},
-		{"no number", "GET", "a?version=", "", asJSON, 400, "bad_version"},
-		{"version 0", "GET", "a?version=0", "", asJSON, 400, "bad_version"},
-		{"no such version", "GET", "a?version=3", "", asJSON, 404, "no_such_version"},
-		{"a limit", "GET", "a?versions=true&limit=1001", "", asJSON, 400, "bad_parameter"},
-		{"a cursor", "GET", "a?versions=true&cursor=0", "", asJSON, 400, "bad_cursor"},
-		{"rollback to no number", "POST", "a", `{"action":"rollback","version_id":"x"}`, asJSON, 400, "bad_json"},
-		{"rollback to version 0", "POST", "a", `{"action":"rollback","version_id":0}`, asJSON, 400, "bad_version"},
-		{"rollback on another station", "POST", "a@there", `{"action":"rollback","version_id":1}`, asJSON, 404, "no_such_station"},
-		{"rollback of another version", "POST", "a", `{"action":"rollback","version_id":1}`, `If-Match: "x"`, 412, "precondition_failed"},
-		{"rollback of none", "POST", "a", `{"action":"rollback","version_id":1}`, "If-None-Match: *", 400, "bad_if_match"},
+		{"no body", "PUT", "a/source", "", asJSON, 415, "unsupported_content_type"},
+		{"text", "PUT", "a/source", "return 1", "Content-Type: text/plain", 415, "unsupported_content_type"},
+		{"a form", "PUT", "a/source", "code=1", "Content-Type: " + formType, 415, "unsupported_content_type"},
+		{"a form with files", "PUT", "a/source", formPart(`name="code"; filename="a"`, "", "x") + formEnd, multiPart, 415, "unsupported_content_type"},
+		{"broken JSON", "PUT", "a/source", `{"code":`, asJSON, 400, "bad_json"},
+		{"a list", "PUT", "a/source", `[]`, asJSON, 400, "bad_json"},
+		{"a number", "PUT", "a/source", `{"code":1}`, asJSON, 400, "bad_json"},
+		{"no code", "PUT", "a/source", `{"Code":""}`, asJSON, 400, "missing_code"},
+		{"null", "PUT", "a/source", `{"code":null}`, asJSON, 400, "missing_code"},
+		{"too large", "PUT", "a/source", `{"code":"` + strings.Repeat("x", maxBody) + `"}`, asJSON, 413, "too_large"},
+		{"a parameter", "PUT", "a/source?x=1", `{"code":""}`, asJSON, 400, "unknown_parameter"},
+		{"another station", "PUT", "a@there/source", `{"code":""}`, asJSON, 404, "no_such_station"},
+		{"a script that does not load", "PUT", "a/source", `{"code":"x("}`, asJSON, 422, "source_invalid"},
+		{"another version", "PUT", "a/source", `{"code":"` + versionOf(9) + `"}`, `If-Match: "` + storage.Hash([]byte(versionOf(1))) + `"`, 412, "precondition_failed"},
+		{"a weak tag", "PUT", "a/source", `{"code":""}`, `If-Match: W/"x"`, 400, "bad_if_match"},
+		{"two tags", "PUT", "a/source", `{"code":""}`, `If-Match: "x", "y"`, 400, "bad_if_match"},
+		{"an object that must be there", "PUT", "none/source", `{"code":""}`, "If-Match: *", 412, "precondition_failed"},
+		{"one that must not", "PUT", "a/source", `{"code":""}`, "If-None-Match: *", 400, "bad_if_match"},
+		{"a diff without versions", "GET", "a/diff", "", asJSON, 400, "bad_version"},
+		{"a diff from nowhere", "GET", "a/diff?to=2", "", asJSON, 400, "bad_version"},
+		{"a diff from version 0", "GET", "a/diff?from=0&to=2", "", asJSON, 400, "bad_version"},
+		{"a diff to version 0", "GET", "a/diff?from=1&to=0", "", asJSON, 400, "bad_version"},
+		{"a diff of three versions", "GET", "a/diff?from=1..2&to=3", "", asJSON, 400, "bad_version"},
+		{"a diff on another station", "GET", "a@there/diff?from=1&to=2", "", asJSON, 404, "no_such_station"},
+		{"a deletion with a parameter", "DELETE", "a?x=1", "", asJSON, 400, "unknown_parameter"},
+		{"a deletion elsewhere", "DELETE", "a@there", "", asJSON, 404, "no_such_station"},
+		{"a deletion of another version", "DELETE", "a", "", `If-Match: "x"`, 412, "precondition_failed"},
+		{"no number", "GET", "a/versions/", "", asJSON, 400, "bad_version"},
+		{"version 0", "GET", "a/versions/0", "", asJSON, 400, "bad_version"},
+		{"no such version", "GET", "a/versions/3", "", asJSON, 404, "no_such_version"},
+		{"a limit", "GET", "a/versions?limit=1001", "", asJSON, 400, "bad_parameter"},
+		{"a cursor", "GET", "a/versions?cursor=0", "", asJSON, 400, "bad_cursor"},
+		{"rollback to no number", "POST", "a/rollback", `{"version_id":"x"}`, asJSON, 400, "bad_json"},
+		{"rollback to version 0", "POST", "a/rollback", `{"version_id":0}`, asJSON, 400, "bad_version"},
+		{"rollback on another station", "POST", "a@there/rollback", `{"version_id":1}`, asJSON, 404, "no_such_station"},
+		{"rollback of another version", "POST", "a/rollback", `{"version_id":1}`, `If-Match: "x"`, 412, "precondition_failed"},
+		{"rollback of none", "POST", "a/rollback", `{"version_id":1}`, "If-None-Match: *", 400, "bad_if_match"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s.do(c.method, "/objects/"+c.path, c.body, c.header).wantError(t, c.status, c.code)
+			s.do(c.method, "/api/objects/"+c.path, c.body, c.header).wantError(t, c.status, c.code)
+			if object, ok := strings.CutSuffix(c.path, "/rollback"); ok {
+				s.do(c.method, "/objects/"+object+"?action=rollback", c.body, c.header).wantError(t, c.status, c.code)
+			}
 		})
 	}
-	if after := s.do("GET", "/objects/a?versions=true", "").body; after != before {
+	if after := s.do("GET", "/api/objects/a/versions", "").body; after != before {
 		t.Errorf("what was refused changed the versions from %s to %s", before, after)
 	}
 }
@@ -119,12 +122,12 @@ func TestPutSourceRefused(t *testing.T) {
 func TestIfMatch(t *testing.T) {
 	s := withSource(t)
 	for i, tag := range []string{`"%s"`, "%s", "*"} {
-		now := strings.Trim(s.do("GET", "/objects/a?source=true", "").Header.Get("ETag"), `"`)
+		now := strings.Trim(s.do("GET", "/api/objects/a/source", "").Header.Get("ETag"), `"`)
 		if got := s.put("a", versionOf(i+3), "If-Match: "+strings.Replace(tag, "%s", now, 1)); got.StatusCode != 200 {
 			t.Errorf("If-Match: %s gave %d %s", tag, got.StatusCode, got.body)
 		}
 	}
-	s.do("DELETE", "/objects/a?object=true", "", "If-Match: *").want(t, 200, `{"status":"ok","message":"The object is deleted","object_id":"a"}`)
+	s.do("DELETE", "/api/objects/a", "", "If-Match: *").want(t, 200, `{"status":"ok","message":"The object is deleted","object_id":"a"}`)
 	s.do("GET", "/objects/a", "").wantError(t, 404, "not_found")
 }
 
@@ -135,7 +138,7 @@ func TestIfMatchOutOfService(t *testing.T) {
 	path := filepath.Join(s.dir, "a.lua")
 	must(t, errors.Join(os.Remove(path), os.Symlink(".", path))) // the file cannot be read either
 	s.restart("a")
-	got := s.do("GET", "/objects/a?source=true", "")
+	got := s.do("GET", "/api/objects/a/source", "")
 	got.wantError(t, 503, "out_of_service")
 	if tag := got.Header.Get("ETag"); tag != "" {
 		t.Errorf("no source has the ETag %s", tag)
@@ -157,7 +160,7 @@ func TestRollbackFields(t *testing.T) {
 		s.put("a", versionOf(9))
 		n := itoa(2*i + 4)
 		s.do("POST", "/objects/a"+c.query, c.body, c.header).want(t, 200, `{"status":"ok","message":"Rolled back to version 1","version_id":1,"new_version_id":`+n+`,"object_id":"a"}`)
-		if got := s.do("GET", "/objects/a?version="+n, "").body; !strings.Contains(got, `"author":"a","message":"m"`) {
+		if got := s.do("GET", "/api/objects/a/versions/"+n, "").body; !strings.Contains(got, `"author":"a","message":"m"`) {
 			t.Errorf("%+v made %s", c, got)
 		}
 		s.do("GET", "/objects/a", "").want(t, 200, "1")
@@ -167,11 +170,11 @@ func TestRollbackFields(t *testing.T) {
 // TestDiff: a diff is text, which a browser shows and patch takes.
 func TestDiff(t *testing.T) {
 	s := withSource(t)
-	got := s.do("GET", "/objects/a?diff=1..", "")
+	got := s.do("GET", "/api/objects/a/diff?from=1", "")
 	if !strings.Contains(got.body, "\n-"+versionOf(1)+"\n") || !strings.Contains(got.body, "\n+"+versionOf(2)+"\n") || got.Header.Get("Content-Type") != "text/plain; charset=utf-8" {
 		t.Errorf("got %q as %s", got.body, got.Header.Get("Content-Type"))
 	}
-	if head := s.do("HEAD", "/objects/a?diff=1..2", ""); head.StatusCode != 200 || head.Header.Get("Content-Length") != itoa(len(got.body)) {
+	if head := s.do("HEAD", "/api/objects/a/diff?from=1&to=2", ""); head.StatusCode != 200 || head.Header.Get("Content-Length") != itoa(len(got.body)) {
 		t.Errorf("HEAD gives %d %v", head.StatusCode, head.Header)
 	}
 }
@@ -180,13 +183,13 @@ func TestDiff(t *testing.T) {
 func TestMetadata(t *testing.T) {
 	s := open(t, "a.lua", `object = { author = "<me>", hash = "0", trouble = "none", version = "1.0", log_count = 5 } function GET() end`, "b.lua", "function POST() end", "broken.lua", "x(")
 	hash := func(object string) string {
-		return strings.Trim(s.do("GET", "/objects/"+object+"?source=true", "").Header.Get("ETag"), `"`)
+		return strings.Trim(s.do("GET", "/api/objects/"+object+"/source", "").Header.Get("ETag"), `"`)
 	}
-	s.do("GET", "/objects/a?metadata=true", "").want(t, 200, `{"status":"ok","metadata":{"author":"<me>","version":"1.0","methods":["GET","HEAD","OPTIONS"],"object_id":"a",`+
+	s.do("GET", "/api/objects/a", "").want(t, 200, `{"status":"ok","metadata":{"author":"<me>","version":"1.0","methods":["GET","HEAD","OPTIONS"],"object_id":"a",`+
 		`"source_path":"a.lua","source_version":1,"hash":"`+hash("a")+`","log_count":0,"version_count":1,"state_keys":[]}}`)
-	s.do("GET", "/objects/b?metadata=true", "").want(t, 200, `{"status":"ok","metadata":{"methods":["POST","OPTIONS"],"object_id":"b",`+
+	s.do("GET", "/api/objects/b", "").want(t, 200, `{"status":"ok","metadata":{"methods":["POST","OPTIONS"],"object_id":"b",`+
 		`"source_path":"b.lua","source_version":1,"hash":"`+hash("b")+`","log_count":0,"version_count":1,"state_keys":[]}}`)
-	if got := s.do("GET", "/objects/broken?metadata=true", "").body; !strings.Contains(got, `"methods":[],`) || !strings.Contains(got, `"trouble":{"kind":"refused","timestamp":"2`) || !strings.Contains(got, `"serving_version":0}`) {
+	if got := s.do("GET", "/api/objects/broken", "").body; !strings.Contains(got, `"methods":[],`) || !strings.Contains(got, `"trouble":{"kind":"refused","timestamp":"2`) || !strings.Contains(got, `"serving_version":0}`) {
 		t.Errorf("of a script that does not load: %s", got)
 	}
 }
@@ -194,9 +197,9 @@ func TestMetadata(t *testing.T) {
 // TestObjectsWithDetails: a list says of each object what it is, since when, and where.
 func TestObjectsWithDetails(t *testing.T) {
 	s := open(t, "broken.lua", "x(", "shop.lua", `object = { description = "Sells" } function GET() end`)
-	saved := regexp.MustCompile(`"timestamp":("[^"]+")`).FindStringSubmatch(s.do("GET", "/objects/shop?versions=true", "").body)
-	s.do("GET", "/objects?details=true", "").want(t, 200, `{"status":"ok","objects":[`+
+	saved := regexp.MustCompile(`"timestamp":("[^"]+")`).FindStringSubmatch(s.do("GET", "/api/objects/shop/versions", "").body)
+	s.do("GET", "/api/objects?details=true", "").want(t, 200, `{"status":"ok","objects":[`+
 		`{"object_id":"broken","path":"broken.lua","file":"broken.lua","version":0,"home":"here","queued":0},`+
 		`{"object_id":"shop","path":"shop.lua","file":"shop.lua","version":1,"description":"Sells","changed_at":`+saved[1]+`,"home":"here","queued":0}],"count":2}`)
-	s.do("GET", "/objects?details=1", "").wantError(t, 400, "bad_parameter")
+	s.do("GET", "/api/objects?details=1", "").wantError(t, 400, "bad_parameter")
 }

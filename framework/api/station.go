@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// plugins answers /plugins.
+// plugins serves GET /api/plugins.
 func (x *exchange) plugins(context.Context, id.Object, args) (fields, error) {
 	list := x.host.Plugins()
 	all := make([]fields, len(list))

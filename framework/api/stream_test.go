@@ -82,10 +82,10 @@ const logScript = "function GET(r) log.info(r.m, { a = '<x>' }) end"
 func TestStreamOfAnotherSite(t *testing.T) {
 	s := open(t, "a.lua", logScript)
 	for _, header := range []string{"Sec-Fetch-Site: cross-site", "Sec-Fetch-Site: same-site", "Origin: http://evil.example", "Origin: null"} {
-		s.do("GET", "/changes", "", header).wantError(t, 403, "cross_origin")
+		s.do("GET", "/api/changes", "", header).wantError(t, 403, "cross_origin")
 	}
 	for _, header := range []string{"Sec-Fetch-Site: same-origin", "Sec-Fetch-Site: none", "Origin: http://localhost", "X: y"} {
-		if got := s.do("HEAD", "/changes", "", header); got.StatusCode != 200 || got.Header.Get("Access-Control-Allow-Origin") != "" {
+		if got := s.do("HEAD", "/api/changes", "", header); got.StatusCode != 200 || got.Header.Get("Access-Control-Allow-Origin") != "" {
 			t.Errorf("with %s: %d %v", header, got.StatusCode, got.Header)
 		}
 	}
@@ -97,15 +97,15 @@ func TestStreamBounds(t *testing.T) {
 		s := open(t, "a.lua", logScript)
 		a := s.Handler.(*listener).shared
 		a.streams.Store(maxStreams)
-		got := s.do("HEAD", "/changes", "")
+		got := s.do("HEAD", "/api/changes", "")
 		if got.wantError(t, 429, ""); got.Header.Get("Retry-After") != "5" {
 			t.Errorf("Retry-After is %q", got.Header.Get("Retry-After"))
 		}
 		a.streams.Store(maxStreams - 1)
-		if got := s.do("HEAD", "/changes", ""); got.StatusCode != 200 || a.streams.Load() != maxStreams-1 {
+		if got := s.do("HEAD", "/api/changes", ""); got.StatusCode != 200 || a.streams.Load() != maxStreams-1 {
 			t.Errorf("the last stream got %d, and %d are counted after it", got.StatusCode, a.streams.Load())
 		}
-		changes := s.follow(t, "/changes?logs=true")
+		changes := s.follow(t, "/api/changes?logs=true")
 		for name, want := range map[string]string{"Content-Type": "text/event-stream", "Cache-Control": "no-store", "X-Station-Id": "here",
 			"Access-Control-Allow-Origin": "", "Content-Length": ""} {
 			if got := changes.header.Get(name); got != want {

@@ -50,7 +50,7 @@ type wantedReply struct {
 	Error   string            `json:"error"`
 }
 
-// try answers POST /try. The home of the object has what is to be copied.
+// try serves POST /api/try. The home of the object has what is to be copied.
 func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error) {
 	var w wanted
 	sent, err := x.readExactly("trial", &w)

@@ -15,8 +15,8 @@ func TestTriesEndWithTheirClients(t *testing.T) {
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	for target, body := range map[string]string{
-		"/try":                 `{"object_id": "a", "draft": {"code": "function GET() while true do end end"}}`,
-		"/objects/a?test=true": `{"code": "function test_all() while true do end end"}`,
+		"/api/try":            `{"object_id": "a", "draft": {"code": "function GET() while true do end end"}}`,
+		"/api/objects/a/test": `{"code": "function test_all() while true do end end"}`,
 	} {
 		r := httptest.NewRequestWithContext(gone, http.MethodPost, "http://localhost"+target, strings.NewReader(body))
 		r.RemoteAddr = "127.0.0.1:9"
@@ -37,7 +37,7 @@ func TestWrongTries(t *testing.T) {
 		`"replies": [{"status": 9999}]`:      `from 100 to 599, not 9999.`,
 		`"body": "a", "body_base64": "Yg=="`: `not both.`,
 	} {
-		if a := s.do("POST", "/try", `{"object_id": "a", `+wrong+`}`); a.StatusCode != http.StatusBadRequest || !strings.Contains(a.body, want) {
+		if a := s.do("POST", "/api/try", `{"object_id": "a", `+wrong+`}`); a.StatusCode != http.StatusBadRequest || !strings.Contains(a.body, want) {
 			t.Errorf("%s gives %d %s; want %s", wrong, a.StatusCode, a.body, want)
 		}
 	}
@@ -47,7 +47,7 @@ func TestWrongTries(t *testing.T) {
 func TestTryUploadWithDraft(t *testing.T) {
 	s := open(t, "a.lua", `function GET() end`)
 	trial := func(object, code string) answer {
-		return s.do("POST", "/try", `{"object_id": "`+object+`", "method": "POST", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
+		return s.do("POST", "/api/try", `{"object_id": "`+object+`", "method": "POST", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
 			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n", "draft": {"code": "`+code+`"}}`)
 	}
 	for _, object := range []string{"a", "new"} {
@@ -58,14 +58,14 @@ func TestTryUploadWithDraft(t *testing.T) {
 	if a := trial("a", `function GET() end`); !strings.Contains(a.body, "The object does not answer POST") {
 		t.Errorf("a draft that takes none: %d %s", a.StatusCode, a.body)
 	}
-	s.do("GET", "/objects/a?files=true", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","files":[],"count":0}`)
+	s.do("GET", "/api/objects/a/files", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","files":[],"count":0}`)
 }
 
 // TestTryUploadAsVisitor: who may not call the object learns nothing of it, also if the call has a file.
 func TestTryUploadAsVisitor(t *testing.T) {
 	s := open(t, "a.lua", `function POST() end`)
 	for visitor, want := range map[string]string{"true": `"status":404`, "false": `"status":405`} {
-		a := s.do("POST", "/try", `{"object_id": "a", "method": "PATCH", "visitor": `+visitor+`, "headers": {"Content-Type": "multipart/form-data; boundary=X"},
+		a := s.do("POST", "/api/try", `{"object_id": "a", "method": "PATCH", "visitor": `+visitor+`, "headers": {"Content-Type": "multipart/form-data; boundary=X"},
 			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n"}`)
 		if !strings.Contains(a.body, want) {
 			t.Errorf("with visitor=%s the answer is %s", visitor, a.body)
@@ -81,7 +81,7 @@ func TestNewCall(t *testing.T) {
 			state.set(request.id, request.n)
 			return (call.files.cat and call.files.cat.name or "") .. (call.host or "")
 		end)`)
-	send := func(body string) answer { return s.do("POST", "/objects/a?calls=true", body) }
+	send := func(body string) answer { return s.do("POST", "/api/objects/a/calls", body) }
 	has := func(a answer, texts ...string) {
 		t.Helper()
 		for _, text := range texts {
@@ -91,7 +91,7 @@ func TestNewCall(t *testing.T) {
 		}
 	}
 	has(send(`{"method": "POST", "path": "/items/7", "body": {"n": 3}}`), `"status":200`, `"body":"a.localhost`)
-	s.do("GET", "/objects/a?state=true&key=7", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","state":{"7":3}}`)
+	s.do("GET", "/api/objects/a/state?key=7", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","state":{"7":3}}`)
 	has(send(`{"method": "GET", "path": "/open", "visitor": true}`), `"body":"anybody"`)
 	has(send(`{"method": "POST", "path": "/items/7", "visitor": true}`), `"status":404`)
 	has(send(`{"method": "POST", "path": "/items/8", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
@@ -118,19 +118,19 @@ func TestReplayIsMasked(t *testing.T) {
 		return `{"object_id": "a", "repeat": "night", "draft": {"code": ` + strconv.Quote(code) + `}}`
 	}
 	for what, a := range map[string]answer{
-		"a draft":           s.do("POST", "/try", draft(echo)),
-		"a draft that asks": s.do("POST", "/try", draft(strings.Replace(echo, "request.asks", "true", 1))),
+		"a draft":           s.do("POST", "/api/try", draft(echo)),
+		"a draft that asks": s.do("POST", "/api/try", draft(strings.Replace(echo, "request.asks", "true", 1))),
 	} {
 		if a.StatusCode != http.StatusOK || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147") || !strings.Contains(a.body, "…") {
 			t.Errorf("%s shows %d %s", what, a.StatusCode, a.body)
 		}
 	}
-	s.do("PUT", "/objects/a?source=true", `{"code": `+strconv.Quote(echo)+`}`)
-	a := s.do("POST", "/objects/a?calls=true", `{"repeat": "night"}`)
+	s.do("PUT", "/api/objects/a/source", `{"code": `+strconv.Quote(echo)+`}`)
+	a := s.do("POST", "/api/objects/a/calls", `{"repeat": "night"}`)
 	if !strings.Contains(a.body, `\"user\":\"ada\"`) || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147") {
 		t.Errorf("the call shows %s", a.body)
 	}
-	if a := s.do("GET", "/objects/a?state=true", ""); !strings.Contains(a.body, `"password":"open-sesame"`) {
+	if a := s.do("GET", "/api/objects/a/state", ""); !strings.Contains(a.body, `"password":"open-sesame"`) {
 		t.Errorf("it did not have the real password: %s", a.body)
 	}
 }

@@ -23,8 +23,8 @@ import (
 	"github.com/dbbasic/station/sdk/socket"
 )
 
-// What a connection is for, as the TLS handshake says. See also Identity.votes. The number of a protocol rises when older
-// builds would misunderstand it. They do if /objects/{id} gets a parameter: an older build calls the object with it.
+// The TLS handshake selects one of these protocols, or that of Identity.raftProtocol. Raise a protocol's number when older builds would
+// misunderstand it. A new operation below /api/ needs no new number, because an older build responds with a 404.
 const (
 	protoForward      = "station/3" // client requests that a station forwards
 	protoRPC          = "cluster/4" // requests between stations

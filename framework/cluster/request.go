@@ -77,7 +77,7 @@ func Gather[Answer any](stations []id.Station, ask func(id.Station) (Answer, boo
 // the hash. Errors: errs.NotFound if the peer has no such file; those of ForwardHTTP.
 func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	at := "/objects/" + string(object) + "@" + string(to) + "?" + url.Values{"file": {file}}.Encode()
+	at := "/api/objects/" + string(object) + "@" + string(to) + "/files/" + url.PathEscape(file)
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
 	if err != nil {
 		cancel()

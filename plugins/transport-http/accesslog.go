@@ -32,15 +32,29 @@ func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whol
 		slog.Int64("bytes", w.bytes),
 		slog.Float64("duration_ms", float64(time.Since(began).Microseconds())/1000),
 	}
-	if name, ok := strings.CutPrefix(r.URL.Path, "/objects/"); ok {
-		if object, _, err := id.ParseAddress(strings.TrimSuffix(name, "/")); err == nil {
-			attrs = append(attrs, slog.String("object", string(object)))
-		}
+	if object := objectOf(r.URL.Path); object != "" {
+		attrs = append(attrs, slog.String("object", string(object)))
 	}
 	if !whole || w.failed {
 		attrs = append(attrs, slog.Bool("broken_off", true))
 	}
 	h.log.LogAttrs(context.Background(), slog.LevelInfo, "request", attrs...)
+}
+
+// objectOf returns the object in /objects/{id} or /api/objects/{id}/…, or "" for any other path.
+func objectOf(path string) id.Object {
+	var address string
+	if rest, ok := strings.CutPrefix(path, "/objects/"); ok {
+		address = strings.TrimSuffix(rest, "/")
+	}
+	if rest, ok := strings.CutPrefix(path, "/api/objects/"); ok {
+		address, _, _ = strings.Cut(rest, "/")
+	}
+	object, _, err := id.ParseAddress(address)
+	if err != nil {
+		return ""
+	}
+	return object
 }
 
 // shownPath gives the path of a request as the log may have it.

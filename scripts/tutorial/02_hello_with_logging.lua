@@ -1,7 +1,7 @@
 -- Greets a user by name and writes it to the object's own log. Ask
 --
 --   /objects/tutorial_02_hello_with_logging?user_id=ada   for a greeting
---   /objects/tutorial_02_hello_with_logging?logs=true     for the log
+--   /api/objects/tutorial_02_hello_with_logging/logs     for the log
 
 object = {
   name = "hello with logging",

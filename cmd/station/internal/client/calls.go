@@ -12,14 +12,14 @@ import (
 
 // printCalls lists the last calls of an object, or shows those with one request id whole.
 func printCalls(c *call) error {
-	parameters := []string{"calls", "true"}
+	var parameters []string
 	if c.is("errors") {
 		parameters = append(parameters, "errors", "true")
 	}
 	if c.arg(1) != "" {
 		parameters = append(parameters, "request_id", c.arg(1))
 	}
-	path := query(c.object, parameters...)
+	path := query(c.object+"/calls", parameters...)
 	if c.text("output") == cli.JSON {
 		return c.show(path)
 	}

@@ -44,7 +44,7 @@ func Flags(f *pflag.FlagSet) {
 type call struct {
 	*cobra.Command
 	args   []string
-	object string // path of the object that the first argument names
+	object string // API path of the object that the first argument names
 
 	http *http.Client
 	base string // what stands before the path of a request
@@ -92,12 +92,15 @@ func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	return c, nil
 }
 
-// objectPath gives the path of the object that an argument names, ID or ID@STATION.
+// objectsPath lists the objects, and is the prefix of all operations on one object.
+const objectsPath = "/api/objects"
+
+// objectPath returns the API path of the object that an argument names, as ID or ID@STATION.
 func objectPath(arg string) (string, error) {
 	if _, _, err := id.ParseAddress(arg); err != nil {
 		return "", cli.Exit(cli.Misused, err)
 	}
-	return "/objects/" + arg, nil
+	return objectsPath + "/" + arg, nil
 }
 
 // query adds parameters to a path. They come as name and value in turn.

@@ -19,15 +19,15 @@ func TestAnswers(t *testing.T) {
 			status int
 			body   string
 		}{
-			"/base/objects/ok":       {200, `{"status":"ok","source":"return 3"}`},
-			"/base/objects/missing":  {404, `{"status":"error","error":"There is no object \"x\".","code":"no_such_object"}`},
-			"/base/objects/refused":  {412, `{"status":"error","error":"The hash is old.","code":"precondition_failed"}`},
-			"/base/objects/page":     {200, `<html>`},
-			"/base/objects/gateway":  {502, `<html>`},
-			"/base/objects/redirect": {302, ``},
+			"/base/api/objects/ok/source":       {200, `{"status":"ok","source":"return 3"}`},
+			"/base/api/objects/missing/source":  {404, `{"status":"error","error":"There is no object \"x\".","code":"no_such_object"}`},
+			"/base/api/objects/refused/source":  {412, `{"status":"error","error":"The hash is old.","code":"precondition_failed"}`},
+			"/base/api/objects/page/source":     {200, `<html>`},
+			"/base/api/objects/gateway/source":  {502, `<html>`},
+			"/base/api/objects/redirect/source": {302, ``},
 		}
 		a := answers[r.URL.Path]
-		w.Header().Set("Location", "/base/objects/ok")
+		w.Header().Set("Location", "/base/api/objects/ok/source")
 		w.WriteHeader(a.status)
 		if _, err := w.Write([]byte(a.body)); err != nil {
 			t.Error(err)

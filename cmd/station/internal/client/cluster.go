@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -21,50 +22,54 @@ var clusterCommands = []command{
 		return err
 	}},
 	{"remove", "", func(c *call) error {
-		return c.post(c.arg(0), "/cluster/remove", map[string]string{"station_id": c.arg(0)})
+		return c.post(c.arg(0), "/api/cluster/remove", map[string]string{"station_id": c.arg(0)})
 	}},
 	{"recover", "yes", recoverCluster},
 }
 
 var memberCommands = []command{
 	{"members", "output", func(c *call) error {
-		return c.list("/cluster/stations", "stations", "id=station_id address=cluster_address active=is_active leader=is_master voter=is_voter version homes drained=is_drained syncing=is_copying lag=lag_seconds")
+		return c.list("/api/cluster/stations", "stations", "id=station_id address=cluster_address active=is_active leader=is_master voter=is_voter version homes drained=is_drained syncing=is_copying lag=lag_seconds")
 	}},
 	{"move", "", func(c *call) error {
-		return c.post(c.arg(0), "/cluster/migrate", map[string]string{"object_id": c.arg(0), "to_station": c.arg(1)})
+		return c.post(c.arg(0), "/api/cluster/move", map[string]string{"object_id": c.arg(0), "to_station": c.arg(1)})
 	}},
 	{"drain", "undo", drain},
 }
 
 var conflictCommands = []command{
 	{"ls", "output", func(c *call) error {
-		return c.list("/cluster/aside", "changes", "id=change_id object=object_id from=from_station")
+		return c.list("/api/cluster/conflicts", "changes", "id=change_id object=object_id from=from_station")
 	}},
-	{"show", "", func(c *call) error { return c.show(query("/cluster/aside", "change", c.arg(0))) }},
+	{"show", "", func(c *call) error { return c.show(conflictPath(c.arg(0))) }},
 	{"apply", "yes", func(c *call) error {
 		if err := c.confirm("Replace what the object has under the same keys and names now?"); err != nil {
 			return err
 		}
 		object, _, _ := strings.Cut(c.arg(0), ".")
-		return c.post(object, "/cluster/aside", map[string]string{"change_id": c.arg(0)})
+		return c.change(object, request{method: http.MethodPost, path: conflictPath(c.arg(0)) + "/apply"})
 	}},
 	{"discard", "yes", func(c *call) error {
 		if err := c.confirm("Permanently discard the changes in this conflict?"); err != nil {
 			return err
 		}
-		return c.change(c.arg(0), request{method: http.MethodDelete, path: query("/cluster/aside", "change", c.arg(0))})
+		return c.change(c.arg(0), request{method: http.MethodDelete, path: conflictPath(c.arg(0))})
 	}},
+}
+
+func conflictPath(conflict string) string {
+	return "/api/cluster/conflicts/" + url.PathEscape(conflict)
 }
 
 var pluginCommands = []command{
 	{"ls", "output", func(c *call) error {
-		return c.list("/plugins", "plugins", "kind name version pid up_since restarts healthy problem last_problem")
+		return c.list("/api/plugins", "plugins", "kind name version pid up_since restarts healthy problem last_problem")
 	}},
 }
 
 func foundCluster(c *call) error {
 	places := map[string]string{"cluster_listen": c.text("cluster-listen"), "advertise": c.text("advertise")}
-	if err := c.do(request{method: http.MethodPost, path: "/cluster/init", json: places}, new(struct{})); err != nil {
+	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/init", json: places}, new(struct{})); err != nil {
 		return err
 	}
 	first, err := c.awaitMember()
@@ -109,7 +114,7 @@ func (c *call) awaitMember() (station, error) {
 	c.SetContext(ctx)
 	for {
 		var all cluster
-		_ = c.ask("/cluster/stations", &all) // it has no stations then
+		_ = c.ask("/api/cluster/stations", &all) // it has no stations then
 		for _, m := range all.Stations {
 			if m.Station == all.Station && m.Leader && m.Address != "" {
 				return m, nil
@@ -134,7 +139,7 @@ func (c *call) pause(d time.Duration) error {
 // joinToken asks for the secret with which stations join.
 func (c *call) joinToken() (string, error) {
 	var answer struct{ Token string }
-	err := c.ask("/cluster/token", &answer)
+	err := c.ask("/api/cluster/token", &answer)
 	return cli.Visible(answer.Token, ""), err
 }
 
@@ -144,7 +149,7 @@ func recoverCluster(c *call) error {
 	if err := c.confirm(question); err != nil {
 		return err
 	}
-	if err := c.do(request{method: http.MethodPost, path: "/cluster/recover"}, new(struct{})); err != nil {
+	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/recover"}, new(struct{})); err != nil {
 		return err
 	}
 	if _, err := c.awaitMember(); err != nil {
@@ -160,7 +165,7 @@ func drain(c *call) error {
 		Station string `json:"station_id"`
 	}
 	order := map[string]any{"station_id": c.arg(0), "undo": c.is("undo")}
-	if err := c.do(request{method: http.MethodPost, path: "/cluster/drain", json: order}, &done); err != nil {
+	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/drain", json: order}, &done); err != nil {
 		return err
 	}
 	if !c.is("undo") {
@@ -178,7 +183,7 @@ func (c *call) awaitDrained(station string) error {
 	var moved *cli.Progress
 	for first := 0; ; {
 		var all cluster
-		if err := c.ask("/cluster/stations", &all); err != nil {
+		if err := c.ask("/api/cluster/stations", &all); err != nil {
 			return err
 		}
 		left, undone := 0, false

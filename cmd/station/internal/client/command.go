@@ -115,7 +115,7 @@ func completeID(own Locate) cobra.CompletionFunc {
 			}
 		}
 		if c, err := newCall(cmd, args, own); err == nil {
-			_ = c.ask(query("/objects", "limit", "1000", "prefix", begun), &found) // without an answer there are none
+			_ = c.ask(query(objectsPath, "limit", "1000", "prefix", begun), &found) // without an answer there are none
 		}
 		for _, o := range found.Objects {
 			if _, err := id.ParseObject(o.ID); err == nil { // a shell acts on other characters

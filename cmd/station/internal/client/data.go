@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -23,7 +24,7 @@ import (
 
 var stateCommands = []command{
 	{"ls", "output", func(c *call) error {
-		return c.list(query(c.object, "state", "true", "prefix", c.arg(1)), "state", "key value")
+		return c.list(query(c.object+"/state", "prefix", c.arg(1)), "state", "key value")
 	}},
 	{"get", "text", printValue},
 	{"set", "text", setValue},
@@ -34,20 +35,23 @@ var stateCommands = []command{
 
 var filesCommands = []command{
 	{"ls", "output", func(c *call) error {
-		return c.list(query(c.object, "files", "true", "prefix", c.arg(1)), "files", "name size type time hash")
+		return c.list(query(c.object+"/files", "prefix", c.arg(1)), "files", "name size type time hash")
 	}},
 	{"get", "force", func(c *call) error {
-		_, err := c.get(query(c.object, "file", c.arg(1)), "", c.arg(1), c.arg(2))
+		_, err := c.get(c.file(c.arg(1)), "", c.arg(1), c.arg(2))
 		return err
 	}},
 	{"put", "force type", putFile},
 	{"rm", "", func(c *call) error {
-		return c.change(c.arg(1), request{method: http.MethodDelete, path: query(c.object, "file", c.arg(1))})
+		return c.change(c.arg(1), request{method: http.MethodDelete, path: c.file(c.arg(1))})
 	}},
 }
 
 // key gives the path of a key of an object's state.
-func (c *call) key() string { return query(c.object, "state", "true", "key", c.arg(1)) }
+func (c *call) key() string { return query(c.object+"/state", "key", c.arg(1)) }
+
+// file returns the API path of one of the object's files.
+func (c *call) file(name string) string { return c.object + "/files/" + url.PathEscape(name) }
 
 func printValue(c *call) error {
 	var answer struct{ State object }
@@ -95,7 +99,7 @@ func putFile(c *call) error {
 	if !c.is("force") {
 		header.Set("If-None-Match", "*")
 	}
-	err := c.put(query(c.object, "file", name), header, name, c.arg(1))
+	err := c.put(c.file(name), header, name, c.arg(1))
 	if f, ok := errors.AsType[*failure](err); ok && f.http == http.StatusPreconditionFailed && !c.is("force") {
 		return fmt.Errorf("%s has a file %q already: replace it with --force, or name another", c.arg(0), cli.Visible(name, ""))
 	}
@@ -111,7 +115,7 @@ func putFolder(c *call) error {
 	if !c.is("force") {
 		header.Set("If-None-Match", "*")
 	}
-	err := c.putTar(query(c.object, "files", "true", "prefix", folder), header, folder, c.arg(1))
+	err := c.putTar(query(c.object+"/files", "prefix", folder), header, folder, c.arg(1))
 	if f, ok := errors.AsType[*failure](err); ok && f.http == http.StatusPreconditionFailed && !c.is("force") {
 		return fmt.Errorf("%s has files in %q already: replace them with --force, or name another folder", c.arg(0), cli.Visible(folder, ""))
 	}
@@ -122,7 +126,7 @@ const tarType = "application/x-tar"
 
 func exportObject(c *call) error {
 	object, _, _ := strings.Cut(c.arg(0), "@")
-	file, err := c.get(query(c.object, "export", "true"), tarType, object+".tar", c.arg(1))
+	file, err := c.get(c.object+"/export", tarType, object+".tar", c.arg(1))
 	if err != nil || file == "-" {
 		return err
 	}
@@ -183,5 +187,5 @@ func Import(cmd *cobra.Command, own Locate, file, as string) error {
 	if err != nil {
 		return err
 	}
-	return c.put(query("/objects/"+as, "import", "true"), http.Header{"Content-Type": {tarType}}, as, file)
+	return c.put(objectsPath+"/"+as+"/import", http.Header{"Content-Type": {tarType}}, as, file)
 }

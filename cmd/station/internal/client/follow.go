@@ -44,11 +44,10 @@ func (c *call) follow(path string, filters []string, out *entries) error {
 		}
 	}
 	out.seen = new(seen)
-	f := follower{call: c, out: out, log: query(path, filters...), changes: request{path: query("/changes", "logs", "true"), header: http.Header{}}}
+	f := follower{call: c, out: out, log: query(path, filters...), changes: request{path: query("/api/changes", "logs", "true"), header: http.Header{}}}
 	f.changes.path = query(f.changes.path, filters...)
 	if path != allLogs {
-		f.object, _, _ = strings.Cut(strings.TrimPrefix(path, "/objects/"), "@")
-		f.log = query(f.log, "logs", "true")
+		f.object, _, _ = strings.Cut(c.arg(0), "@")
 		f.changes.path = query(f.changes.path, "object", f.object)
 	}
 	for begun := false; ; {

@@ -30,7 +30,7 @@ func steerJob(c *call) error {
 	if name := c.arg(1); name != "" {
 		order["name"] = name
 	}
-	if err := c.do(request{method: http.MethodPost, path: query(c.object, "jobs", "true"), json: order}, &done); err != nil {
+	if err := c.do(request{method: http.MethodPost, path: c.object + "/jobs", json: order}, &done); err != nil {
 		return err
 	}
 	if done.Run.Error != "" {
@@ -44,7 +44,7 @@ func listJobs(c *call) error {
 	if len(c.args) > 0 {
 		return listObjectJobs(c)
 	}
-	const path = "/jobs"
+	const path = "/api/jobs"
 	if c.text("output") == cli.JSON {
 		return c.list(path, "objects", "")
 	}
@@ -95,7 +95,7 @@ func listObjectJobs(c *call) error {
 	if err != nil {
 		return err
 	}
-	path = query(path, "jobs", "true")
+	path += "/jobs"
 	if c.text("output") == cli.JSON {
 		return c.show(path)
 	}

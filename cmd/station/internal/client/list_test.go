@@ -28,11 +28,11 @@ func TestListsArePrintedWhole(t *testing.T) {
 		}
 		kind, open, shut, element := "objects", '[', ']', `{"object_id":"e%d"}`
 		switch {
-		case q.Has("state"):
+		case strings.HasSuffix(r.URL.Path, "/state"):
 			kind, open, shut, element = "state", '{', '}', `"e%d":"<&>"`
-		case q.Has("files"):
+		case strings.HasSuffix(r.URL.Path, "/files"):
 			kind, element = "files", `{"name":"e%d"}`
-		case q.Has("versions"):
+		case strings.HasSuffix(r.URL.Path, "/versions"):
 			kind, element = "versions", `{"version_id":%d}`
 		}
 		var page []string

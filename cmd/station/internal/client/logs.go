@@ -14,7 +14,7 @@ import (
 )
 
 // allLogs is the path of the logs of all objects.
-const allLogs = "/logs"
+const allLogs = "/api/logs"
 
 func printLogs(c *call) (err error) {
 	path, args := allLogs, c.args
@@ -22,6 +22,7 @@ func printLogs(c *call) (err error) {
 		if path, err = objectPath(args[0]); err != nil {
 			return err
 		}
+		path += "/logs"
 		args = args[1:]
 	}
 	var filters []string
@@ -48,9 +49,6 @@ func printLogs(c *call) (err error) {
 	}
 	add("since", moment(c.text("since")))
 	add("until", moment(c.text("until")))
-	if path != allLogs {
-		filters = append(filters, "logs", "true")
-	}
 	return c.logs(query(path, filters...), out)
 }
 

@@ -37,7 +37,7 @@ var objectCommands = []command{
 		if c.text("output") == cli.TSV { // hashes are for programs
 			columns += " hash"
 		}
-		return c.list(query(c.object, "versions", "true"), "versions", columns)
+		return c.list(c.object+"/versions", "versions", columns)
 	}},
 	{"diff", "", printDiff},
 	{"rollback", "author message", rollBack},
@@ -45,13 +45,13 @@ var objectCommands = []command{
 		if err := c.confirm("Delete " + c.arg(0) + " with its script, versions, state, log and files permanently?"); err != nil {
 			return err
 		}
-		return c.change(c.arg(0), request{method: http.MethodDelete, path: query(c.object, "object", "true")})
+		return c.change(c.arg(0), request{method: http.MethodDelete, path: c.object})
 	}},
 	{"export", "force", exportObject},
 }
 
 func listObjects(c *call) error {
-	path := query("/objects", "prefix", c.arg(0))
+	path := query(objectsPath, "prefix", c.arg(0))
 	if !c.is("long") {
 		return c.list(path, "objects", "object_id version path")
 	}
@@ -85,13 +85,13 @@ func printSource(c *call) error {
 			return err
 		}
 		var answer struct{ Version struct{ Content string } }
-		if err := c.ask(query(c.object, "version", number), &answer); err != nil {
+		if err := c.ask(c.object+"/versions/"+number, &answer); err != nil {
 			return err
 		}
 		text = answer.Version.Content
 	} else {
 		var answer struct{ Source string }
-		if err := c.ask(query(c.object, "source", "true"), &answer); err != nil {
+		if err := c.ask(c.object+"/source", &answer); err != nil {
 			return err
 		}
 		text = answer.Source
@@ -113,7 +113,7 @@ func saveSource(c *call) error {
 		return err
 	}
 	maps.Copy(sent, c.noted())
-	err = c.change(c.arg(0), request{method: http.MethodPut, path: query(c.object, "source", "true"), json: sent})
+	err = c.change(c.arg(0), request{method: http.MethodPut, path: c.object + "/source", json: sent})
 	if err == nil {
 		c.tellTrouble()
 	}
@@ -150,7 +150,7 @@ func printDiff(c *call) error {
 			return err
 		}
 	}
-	resp, err := c.open(request{path: query(c.object, "diff", c.arg(1)+".."+c.arg(2))})
+	resp, err := c.open(request{path: query(c.object+"/diff", "from", c.arg(1), "to", c.arg(2))})
 	if err != nil {
 		return err
 	}
@@ -179,12 +179,12 @@ func rollBack(c *call) error {
 		return err
 	}
 	sent := c.noted()
-	sent["action"], sent["version_id"] = "rollback", c.arg(1)
-	return c.post(c.arg(0), c.object, sent)
+	sent["version_id"] = c.arg(1)
+	return c.post(c.arg(0), c.object+"/rollback", sent)
 }
 
 func printStatus(c *call) error {
-	path := query(c.object, "status", "true")
+	path := c.object + "/status"
 	if c.text("output") == cli.JSON {
 		return c.show(path)
 	}
@@ -229,7 +229,7 @@ func Troubles(cmd *cobra.Command, own Locate, objects []id.Object, each func(Tro
 		return err
 	}
 	for _, o := range objects {
-		t, err := c.trouble("/objects/" + string(o))
+		t, err := c.trouble(objectsPath + "/" + string(o))
 		if err != nil && cli.ExitCode(err) != cli.NotFound {
 			return err
 		}
@@ -242,7 +242,7 @@ func Troubles(cmd *cobra.Command, own Locate, objects []id.Object, each func(Tro
 
 func (c *call) trouble(object string) (*Trouble, error) {
 	var answer struct{ Metadata struct{ Trouble *Trouble } }
-	err := c.ask(query(object, "metadata", "true"), &answer)
+	err := c.ask(object, &answer)
 	return answer.Metadata.Trouble, err
 }
 

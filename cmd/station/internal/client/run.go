@@ -24,7 +24,7 @@ import (
 var callMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
 func runObject(c *call) error {
-	r, err := c.order(request{path: c.object})
+	r, err := c.order(request{path: "/objects/" + c.arg(0)})
 	if err != nil {
 		return err
 	}
@@ -132,18 +132,22 @@ func (f field) isRollback() bool {
 	return f.name == "action" && (f.value == nil && f.text == "rollback" || string(f.value) == `"rollback"`)
 }
 
-// commandsFor are the commands that do what the station does where the query of an object has one
-// of its own parameters. The others are asked for with curl.
+// commandsFor maps each alias flag of /objects/{id} to the equivalent command, if there is one.
 var commandsFor = map[string]string{
-	"source": "source", "versions": "versions", "version": "source --version", "diff": "diff", "state": "state ls", "files": "files ls", "file": "files get",
-	"logs": "logs", "export": "export", "import": "import", "object": "rm",
+	"source":   "source",
+	"versions": "versions",
+	"version":  "source --version",
+	"state":    "state ls",
+	"files":    "files ls",
+	"file":     "files get",
+	"logs":     "logs",
 }
 
 // addQuery adds fields to the path. At /objects/ID the station must not take one for its own.
 func (r *request) addQuery(fields []field) error {
 	for _, f := range fields {
 		name, text := cli.Visible(f.name, ""), cli.Visible(f.text, "")
-		if r.site == "" && api.OwnParameter(f.name, f.text) {
+		if r.site == "" && api.IsAliasFlag(r.method, f.name, f.text) {
 			use := "send it in a body of JSON"
 			if command := commandsFor[f.name]; command != "" {
 				use = fmt.Sprintf("use \"station %s\" for that, or %s", command, use)

@@ -15,7 +15,7 @@ import (
 func TestCommandsForParameters(t *testing.T) {
 	root := cli.Group("station", "", append(Commands(nil), &cobra.Command{Use: "import", Run: func(*cobra.Command, []string) {}})...)
 	for name, command := range commandsFor {
-		if !api.OwnParameter(name, "true") {
+		if !api.IsAliasFlag("GET", name, "true") {
 			t.Errorf("%s is no parameter of the station", name)
 		}
 		found, rest, err := root.Find(strings.Fields(command))

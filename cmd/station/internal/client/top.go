@@ -60,7 +60,7 @@ func printTop(c *call) error {
 }
 
 func (c *call) printFigures() error {
-	path := query("/figures", "sort", c.text("sort"))
+	path := query("/api/stats", "sort", c.text("sort"))
 	if since := c.text("since"); since != "" {
 		path = query(path, "since", moment(since))
 	}

@@ -52,7 +52,7 @@ func replayCall(c *call) error {
 		return cli.Usage("--live calls the object for real, so neither --draft nor --reply can be given with it")
 	}
 	var t tried
-	err := c.answer(request{method: http.MethodPost, path: query(c.object, "calls", "true"), json: map[string]any{"repeat": c.args[1], "again": c.is("force")}}, &t)
+	err := c.answer(request{method: http.MethodPost, path: c.object + "/calls", json: map[string]any{"repeat": c.args[1], "again": c.is("force")}}, &t)
 	if f, ok := errors.AsType[*failure](err); ok && (f.Code == "already_replayed" || f.Code == "side_effects") {
 		f.Text += " Use --force for that."
 	}
@@ -76,7 +76,7 @@ func (c *call) try(trial map[string]any) (err error) {
 	}
 	trial["replies"] = list
 	var t tried
-	if err := c.answer(request{method: http.MethodPost, path: "/try", json: trial}, &t); err != nil || t.Asks == nil && t.Answer.Status == 0 {
+	if err := c.answer(request{method: http.MethodPost, path: "/api/try", json: trial}, &t); err != nil || t.Asks == nil && t.Answer.Status == 0 {
 		return err
 	}
 	if t.Asks == nil {

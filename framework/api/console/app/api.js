@@ -45,6 +45,6 @@ export const send = (path, method, value, headers) => ask(path, sending(method, 
 // query writes the fields that have a value.
 export const query = fields => new URLSearchParams(Object.entries(fields).filter(([, v]) => v != null && v !== '')).toString();
 
-// object gives the address of an object, or of what its flags ask for.
-export const object = (id, flags) =>
-  `/objects/${encodeURIComponent(id)}${flags ? '?' + (flags.trim ? flags : query(flags)) : ''}`;
+// object returns the API URL of an object, or of a path below it such as '/state'.
+export const object = (id, path = '', fields) =>
+  `/api/objects/${encodeURIComponent(id)}${path}${fields ? '?' + query(fields) : ''}`;

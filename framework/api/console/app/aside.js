@@ -1,18 +1,18 @@
 // Changes that were set aside, since two stations had changed the same while they were cut off from each other (CLUSTER.md).
 import { html, useState } from '../lib/preact.js';
-import { ask, query, send } from './api.js';
+import { ask, send } from './api.js';
 import { pageOf } from './route.js';
 import { Failure, say, sure, useLoad } from './ui.js';
 import { bytes, number } from './words.js';
 
 const most = 100; // keys and files that are shown of one change
 
-const addressOf = change => '/cluster/aside?' + query({ change: change.change_id });
+const addressOf = change => '/api/cluster/conflicts/' + encodeURIComponent(change.change_id);
 
 export function Aside({ all }) {
   // There can be new ones when a station is back and has copied what it missed.
   const met = all.map(s => [s.station_id, s.is_active, s.is_copying, s.lag_seconds > 1]).join();
-  const [changes, error, again] = useLoad(() => ask('/cluster/aside').then(answer => answer.changes), [met]);
+  const [changes, error, again] = useLoad(() => ask('/api/cluster/conflicts').then(answer => answer.changes), [met]);
   if (error) return html`<${Failure} error=${error} again=${again} />`;
   if (!changes?.length) return null;
   return html`<section>
@@ -41,7 +41,7 @@ function Change({ c, done }) {
   const apply = async () => {
     const text = `${c.object_id} gets these values, whatever it has now under the same keys and file names.`;
     if (await sure('Apply these changes?', text, 'Apply')) {
-      end(() => send('/cluster/aside', 'POST', { change_id: c.change_id }), `${c.object_id} has these changes now.`);
+      end(() => send(addressOf(c) + '/apply', 'POST'), `${c.object_id} has these changes now.`);
     }
   };
   const remove = async () => {

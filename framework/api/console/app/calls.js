@@ -12,7 +12,7 @@ import { Fault, toneOf } from './answer.js';
 import { logOf } from './trial.js';
 import { repeatCall } from './try.js';
 
-const read = id => Promise.all([ask(object(id, 'calls=true')), ask('/figures?' + query({ object: id }))]);
+const read = id => Promise.all([ask(object(id, '/calls')), ask('/api/stats?' + query({ object: id }))]);
 
 // useCalls gives [{ calls, figures }, error]. Both are read again when the station has answered calls since.
 function useCalls(id) {
@@ -91,7 +91,7 @@ function Sent({ call }) {
 // Details shows what was sent, as far as the station keeps it, and what the call logged.
 function Details({ id, call }) {
   const [details, error] = useLoad(async () => {
-    const one = call.omitted && (await ask(object(id, { calls: 'true', request_id: idOf(call) }))).calls[0];
+    const one = call.omitted && (await ask(object(id, '/calls', { request_id: idOf(call) }))).calls[0];
     return { call: one || call, log: await logOf(call.request_id) };
   }, [call.request_id]);
   if (error) return html`<${Failure} error=${error} />`;

@@ -31,7 +31,7 @@ export function useCheck(id, path) {
     try {
       const body = JSON.stringify({ ...sourceOf(draft), path });
       const headers = { 'Content-Type': 'application/json' };
-      const answer = await ask(object(id, 'test=true'), { method: 'POST', headers, body, signal: abort.signal });
+      const answer = await ask(object(id, '/test'), { method: 'POST', headers, body, signal: abort.signal });
       if (abort.signal.aborted) return undefined;
       setMistake(null);
       return answer;

@@ -65,7 +65,7 @@ function Rows({ id, folder, open, onOpen }) {
   const [order, setOrder] = useState('newest');
   const [cursors, setCursors] = useState([]);
   const cursor = cursors.at(-1);
-  const read = () => ask(object(id, { files: 'true', delimiter: '/', prefix: folder, order, limit: mostRows, cursor }));
+  const read = () => ask(object(id, '/files', { delimiter: '/', prefix: folder, order, limit: mostRows, cursor }));
   const concerns = event => (event.files || []).filter(f => f.object_id === id && f.name.startsWith(folder)).map(f => f.name);
   const found = useListing(id, read, concerns, [order, cursor]);
   const onOrder = by => {

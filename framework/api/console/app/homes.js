@@ -20,7 +20,7 @@ export function Homes({ all }) {
     const from = byID.value.get(id).home;
     setMoving(old => ({ ...old, [id]: to }));
     try {
-      await send('/cluster/migrate', 'POST', { object_id: id, to_station: to });
+      await send('/api/cluster/move', 'POST', { object_id: id, to_station: to });
       say(`${id} runs on ${to} now.`, { action: 'Undo', run: () => move(id, from) });
     } catch (error) {
       say(error.message, { bad: true });

@@ -8,13 +8,13 @@ import { Empty, Failure, Menu, Waiting, say, sure } from './ui.js';
 import { Json } from './text.js';
 import { tryJob } from './try.js';
 
-// useJobs gives [jobs, error], as in ?jobs=true, and reads them again when they change.
+// useJobs gives [jobs, error], as in /api/objects/{id}/jobs, and reads them again when they change.
 function useJobs(id) {
   const [state, setState] = useState([]);
   useEffect(() => {
     let over = false;
     const load = () =>
-      ask(object(id, 'jobs=true')).then(
+      ask(object(id, '/jobs')).then(
         jobs => over || setState([jobs]),
         error => over || setState(([old]) => [old, error]),
       );
@@ -30,7 +30,7 @@ function useJobs(id) {
 // steer runs, retries or cancels a job, and says what came of it.
 async function steer(id, action, name) {
   try {
-    const { message, run } = await send(object(id, 'jobs=true'), 'POST', { action, name });
+    const { message, run } = await send(object(id, '/jobs'), 'POST', { action, name });
     say(message, { bad: run?.state === 'error' });
   } catch (error) {
     say(error.message, { bad: true });

@@ -1,6 +1,6 @@
 // What the log says of the lines of a script: the errors and warnings of its live version in the last hour.
 import { useEffect, useState } from '../lib/preact.js';
-import { ask, object, query } from './api.js';
+import { ask, object } from './api.js';
 import { follow } from './live.js';
 import { pageOf } from './route.js';
 import { now } from './store.js';
@@ -26,9 +26,7 @@ export function useLineErrors(id, path, version) {
       });
     const read = async () => {
       const since = new Date(Date.now() - hour).toISOString();
-      const page = await ask(
-        object(id, query({ logs: true, level: levels, source_version: version, since, limit: mostEntries })),
-      );
+      const page = await ask(object(id, '/logs', { level: levels, source_version: version, since, limit: mostEntries }));
       add(page.logs);
     };
     return follow(

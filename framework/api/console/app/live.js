@@ -70,7 +70,7 @@ function connect() {
   if (source && wanted === asked) return;
   close();
   asked = wanted;
-  source = new EventSource('/changes?' + [wanted, cursor && query({ cursor })].filter(Boolean).join('&'));
+  source = new EventSource('/api/changes?' + [wanted, cursor && query({ cursor })].filter(Boolean).join('&'));
   source.onmessage = hear;
   source.onerror = again;
   source.addEventListener('end', again);

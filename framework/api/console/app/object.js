@@ -29,7 +29,7 @@ phone.addEventListener('change', () => (isPhone.value = phone.matches));
 const showParts = () => isPhone.value && (tryOpen.value = false);
 
 export function ObjectPage({ id, tab, rest }) {
-  const [meta, error, again] = useLoad(() => ask(object(id, 'metadata=true')).then(a => a.metadata), [id]);
+  const [meta, error, again] = useLoad(() => ask(object(id)).then(a => a.metadata), [id]);
   const version = byID.value.get(id)?.version; // the description changes with it
   const known = meta?.source_version || 0;
   useEffect(() => {
@@ -91,7 +91,7 @@ function Actions({ id, meta, isModule }) {
       : 'Its script, state, files, log and versions are gone for good. Export it first if you may need them.';
     if (!(await sure(`Delete ${id}?`, all, 'Delete'))) return;
     try {
-      await ask(object(id, 'object=true'), { method: 'DELETE', headers: { 'If-Match': `"${meta.hash}"` } });
+      await ask(object(id), { method: 'DELETE', headers: { 'If-Match': `"${meta.hash}"` } });
       keepDraft(id, null);
       say(`${id} is deleted`);
       if (isHere.current) go(pageOf.overview);
@@ -105,7 +105,7 @@ function Actions({ id, meta, isModule }) {
     ${
       meta &&
       html`<${Menu} label="More">
-      ${!isModule && html`<a class="button" href=${object(id, 'export=true')} download="${id}.tar">Export with all data</a>`}
+      ${!isModule && html`<a class="button" href=${object(id, '/export')} download="${id}.tar">Export with all data</a>`}
       <button class="danger" onClick=${remove}>Delete …</button>
     <//>`
     }

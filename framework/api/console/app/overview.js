@@ -79,7 +79,7 @@ function Worst() {
   const [sort, setSort] = useState('errors');
   const order = useRef({});
   const [other] = useLoad(
-    () => (sort === 'errors' ? Promise.resolve() : ask('/figures?' + query({ sort, limit: rows })).then(a => ({ ...a, sort }))),
+    () => (sort === 'errors' ? Promise.resolve() : ask('/api/stats?' + query({ sort, limit: rows })).then(a => ({ ...a, sort }))),
     [sort, figures.value],
   );
   const list = (sort === 'errors' ? figures.value : other?.sort === sort && other)?.objects;
@@ -122,10 +122,7 @@ function Row({ o }) {
 
 // LastError leads to the line that failed.
 function LastError({ id, time }) {
-  const [entry] = useLoad(
-    () => ask(object(id, { logs: 'true', level: 'error,critical', limit: 1 })).then(a => a.logs[0]),
-    [time],
-  );
+  const [entry] = useLoad(() => ask(object(id, '/logs', { level: 'error,critical', limit: 1 })).then(a => a.logs[0]), [time]);
   if (!entry) return html`<small><${Time} t=${time} /></small>`;
   const { path, message, line = entry.line } = placed(entry.message);
   const to = line ? pageOf.object(path ? idOf(path) : id, '', { line }) : pageOf.object(id, 'log', { level: 'error,critical' });

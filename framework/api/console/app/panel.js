@@ -89,7 +89,7 @@ const unsent = new Map(); // what the user has written, by object: closing the p
 // useRequest gives the request that the user writes, and a function to change it. onOther hears of another method or path.
 function useRequest(id, meta, draft, onOther) {
   const version = meta?.source_version;
-  const [live] = useLoad(() => (version ? ask(object(id, 'source=true')) : Promise.resolve({})), [id, version]);
+  const [live] = useLoad(() => (version ? ask(object(id, '/source')) : Promise.resolve({})), [id, version]);
   const source = draft?.text ?? live?.source;
   const [written, setWritten] = useState(() => unsent.get(id) || requestsOf(id)[0] || empty);
   useEffect(() => void unsent.set(id, written), [id, written]);
@@ -100,7 +100,7 @@ function useRequest(id, meta, draft, onOther) {
   return { request: begun(written, meta, source), meta, source, onChange };
 }
 
-// whatOf says what is tried, as POST /try takes it.
+// whatOf says what is tried, as POST /api/try takes it.
 function whatOf(subject, request) {
   if (!subject) return asSent(request);
   return subject.call ? { repeat: subject.call.call_id } : { job: subject.job };

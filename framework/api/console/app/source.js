@@ -11,7 +11,7 @@ export const author = signal(kept('station.author', '')); // who saves; the list
 author.subscribe(value => keep('station.author', value));
 const by = () => author.value || 'console';
 
-const read = async id => ({ files: {}, ...(await ask(object(id, 'source=true'))) });
+const read = async id => ({ files: {}, ...(await ask(object(id, '/source'))) });
 const nothing = { source: '', files: {}, version: 0 }; // what a new object has
 
 // embeddedIn gives the names of the files that a script embeds, as LUA.md says.
@@ -88,7 +88,7 @@ export function useSource({ id, path, fresh }) {
     setSaving(true);
     try {
       const condition = sent.hash && { 'If-Match': `"${sent.hash}"` };
-      const { body: done, tag } = await exchange(object(id, 'source=true'), sending('PUT', body, condition));
+      const { body: done, tag } = await exchange(object(id, '/source'), sending('PUT', body, condition));
       const newest = await read(id); // somebody else may have saved one since
       batch(() => {
         const later = drafts.value[id]; // and somebody may have typed
@@ -123,8 +123,8 @@ export function useSource({ id, path, fresh }) {
 
 // rollBack makes the text of an earlier version the newest one, if the newest one has still this tag. It gives the new tag with the answer.
 export async function rollBack(id, version, tag) {
-  const body = { action: 'rollback', version_id: version, author: by() };
-  const done = await exchange(object(id), sending('POST', body, { 'If-Match': tag }));
+  const body = { version_id: version, author: by() };
+  const done = await exchange(object(id, '/rollback'), sending('POST', body, { 'If-Match': tag }));
   return { ...done.body, tag: done.tag };
 }
 

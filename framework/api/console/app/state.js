@@ -18,13 +18,13 @@ const folderOf = prefix => prefix.slice(0, prefix.lastIndexOf(':') + 1);
 // read gives what stands below a prefix: groups with the number of their keys, and a table of the keys that are in none. Small groups are shown
 // with their keys.
 async function read(id, prefix, { limit, order, cursor }) {
-  const fields = { state: 'true', prefix, order: order || 'desc', cursor };
-  const list = await ask(object(id, { ...fields, delimiter: ':', limit }));
+  const fields = { prefix, order: order || 'desc', cursor };
+  const list = await ask(object(id, '/state', { ...fields, delimiter: ':', limit }));
   const folder = folderOf(prefix);
   const all = Object.keys(list.state).length + list.groups.reduce((n, g) => n + g.count, 0);
   const isShort = all <= limit;
   if (folder && list.groups.length && (isShort || list.groups.every(g => g.count <= mostColumns))) {
-    const { state, next_cursor: next } = await ask(object(id, { ...fields, limit: all }));
+    const { state, next_cursor: next } = await ask(object(id, '/state', { ...fields, limit: all }));
     const table =
       crossTable(folder, state, fields.order) ||
       (isShort && tableOf(folder, inOrder(Object.keys(state), fields.order).names, state));

@@ -95,8 +95,8 @@ function Row({ s, all }) {
 // order sends something to the cluster, and then reads how the stations are.
 async function order(path, body) {
   try {
-    await send('/cluster/' + path, 'POST', body);
-    stations.value = (await ask('/cluster/stations')).stations;
+    await send('/api/cluster/' + path, 'POST', body);
+    stations.value = (await ask('/api/cluster/stations')).stations;
   } catch (error) {
     say(error.message, { bad: true });
   }
@@ -124,7 +124,7 @@ function Actions({ s }) {
 
 // Disk says how much room there is on the station that was asked.
 function Disk() {
-  const [disk] = useLoad(() => ask('/objects?limit=1&sizes=true').then(answer => answer.disk), []);
+  const [disk] = useLoad(() => ask('/api/objects?limit=1&sizes=true').then(answer => answer.disk), []);
   return disk && `${bytes(disk.free)} of ${bytes(disk.total)} free`;
 }
 
@@ -156,7 +156,7 @@ function Alone({ s }) {
 function Processes({ children }) {
   const about = stations.value.find(s => s.station_id === station.value?.station_id);
   const troubles = about ? reasonsOf(about).filter(r => r.kind === 'plugin').length : 0;
-  const [plugins] = useLoad(() => ask('/plugins').then(answer => answer.plugins), [troubles, station.value]);
+  const [plugins] = useLoad(() => ask('/api/plugins').then(answer => answer.plugins), [troubles, station.value]);
   return html`<section>
     <h2>Processes ${children}</h2>
     <table class="list">

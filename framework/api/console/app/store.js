@@ -3,12 +3,12 @@ import { signal, computed, batch } from '../lib/preact.js';
 import { ask, query } from './api.js';
 import { follow } from './live.js';
 
-export const objects = signal(null); // as in /objects?details=true, sorted by id: the first mostObjects of them
+export const objects = signal(null); // as in /api/objects?details=true, sorted by id: the first mostObjects of them
 export const cut = signal(false); // whether there are more objects
-export const stations = signal(null); // as in /cluster/stations
-export const figures = signal(null); // as in /figures: the last hour of all objects, and of the 100 with most errors
+export const stations = signal(null); // as in /api/cluster/stations
+export const figures = signal(null); // as in /api/stats: the last hour of all objects, and of the 100 with most errors
 export const summary = signal(null); // as in /health/summary
-export const station = signal(null); // as in /cluster/info: the station that was asked
+export const station = signal(null); // as in /api/cluster/info: the station that was asked
 export const failure = signal(null); // why objects could not be read
 export const now = signal(Date.now()); // for "2 min ago"; moves every 5 s
 
@@ -48,7 +48,7 @@ async function load() {
   const mine = (late = []);
   old = false;
   try {
-    const [list, info] = await Promise.all([readObjects(), ask('/cluster/info')]);
+    const [list, info] = await Promise.all([readObjects(), ask('/api/cluster/info')]);
     if (late !== mine) return; // a later reset reads it anew
     late = null;
     batch(() => {
@@ -69,7 +69,7 @@ async function readObjects() {
   const list = [];
   let cursor;
   do {
-    const page = await ask('/objects?' + query({ details: 'true', limit: pageSize, cursor }));
+    const page = await ask('/api/objects?' + query({ details: 'true', limit: pageSize, cursor }));
     list.push(...page.objects);
     cursor = page.next_cursor;
   } while (cursor && list.length < mostObjects);

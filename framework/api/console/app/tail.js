@@ -35,7 +35,7 @@ export class Tail {
   #end = new AbortController();
 
   constructor({ object, filter, reading }) {
-    this.path = object ? addressOf(object, 'logs=true') + '&' : '/logs?';
+    this.path = object ? addressOf(object, '/logs?') : '/api/logs?';
     this.filter = filter;
     this.reading = reading;
     const hear = event => {

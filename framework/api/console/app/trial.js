@@ -5,7 +5,7 @@ import { sure } from './ui.js';
 
 const pause = 250; // ms without a key, before a try is made again
 
-// useTrial tries what is wanted, a body for POST /try. Once the user has done so, each change of it is tried too, if follows is true and the
+// useTrial tries what is wanted, a body for POST /api/try. Once the user has done so, each change of it is tried too, if follows is true and the
 // user pauses. It gives { done, waiting, old, run, make }: done is { call, error, isReal }, old says that done belongs to something else by now.
 export function useTrial(wanted, version, follows) {
   const text = JSON.stringify(wanted);
@@ -32,7 +32,7 @@ export function useTrial(wanted, version, follows) {
   };
   const run = () =>
     make(signal =>
-      ask('/try', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: latest.current.text, signal }),
+      ask('/api/try', { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: latest.current.text, signal }),
     );
 
   const old = done && !done.isReal && done.of !== latest.current.of;
@@ -47,7 +47,7 @@ export function useTrial(wanted, version, follows) {
 
 // logOf gives what a call has logged, in all objects.
 export async function logOf(requestID) {
-  const { logs } = await ask('/logs?' + query({ request_id: requestID, limit: 1000 }));
+  const { logs } = await ask('/api/logs?' + query({ request_id: requestID, limit: 1000 }));
   return logs.reverse();
 }
 
@@ -70,7 +70,7 @@ async function timed(begin) {
 }
 
 // sendCall makes a new call.
-export const sendCall = (id, request) => timed(() => send(object(id, 'calls=true'), 'POST', request));
+export const sendCall = (id, request) => timed(() => send(object(id, '/calls'), 'POST', request));
 
 // repeatForReal makes a recorded call once more, as who made it then. It asks first, since a customer wants one order; null for a no.
 export async function repeatForReal(id, call) {
@@ -81,7 +81,7 @@ export async function repeatForReal(id, call) {
     'Repeat',
   );
   if (!yes) return null;
-  const repeat = again => timed(() => send(object(id, 'calls=true'), 'POST', { repeat: call.call_id, again }));
+  const repeat = again => timed(() => send(object(id, '/calls'), 'POST', { repeat: call.call_id, again }));
   try {
     return await repeat(false);
   } catch (error) {
@@ -94,6 +94,6 @@ export async function repeatForReal(id, call) {
 
 // runJob lets a job run now.
 export async function runJob(id, name) {
-  const { run, message } = await send(object(id, 'jobs=true'), 'POST', { action: 'run', name });
+  const { run, message } = await send(object(id, '/jobs'), 'POST', { action: 'run', name });
   return run ? withLog({ message, duration_ms: run.duration_seconds * 1000 }, run.request_id) : { message };
 }

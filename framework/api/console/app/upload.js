@@ -14,11 +14,11 @@ const drop = item => {
 };
 
 // address gives that of a file.
-export const address = (id, name) => object(id, { file: name });
+export const address = (id, name) => object(id, '/files/' + encodeURIComponent(name));
 
 // find gives what the station says of a file, or nothing if there is none.
 export async function find(id, name) {
-  const { files } = await ask(object(id, { files: 'true', prefix: name, limit: 1 }));
+  const { files } = await ask(object(id, '/files', { prefix: name, limit: 1 }));
   return files[0]?.name === name ? files[0] : undefined;
 }
 

@@ -6,7 +6,7 @@ import { follow } from './live.js';
 import { Failure, Waiting, say, useIsHere } from './ui.js';
 import { Key } from './words.js';
 
-const address = (id, key) => object(id, { state: 'true', key });
+const address = (id, key) => object(id, '/state', { key });
 
 // A value is { text, tag }; tag is its ETag, or null if there is no such key.
 const missing = { text: '', tag: null };

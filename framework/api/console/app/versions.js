@@ -1,6 +1,6 @@
 // What ran before, what each version changed, and the way back.
 import { html, useEffect, useState } from '../lib/preact.js';
-import { ask, object, query } from './api.js';
+import { ask, object } from './api.js';
 import { pageOf } from './route.js';
 import { byID } from './store.js';
 import { rollBack } from './source.js';
@@ -13,12 +13,12 @@ const nothing = { text: '', files: {} };
 
 // useVersions gives the newest versions, and a function that reads older ones if there are any.
 function useVersions(id, live) {
-  const [newest, error, again] = useLoad(() => ask(object(id, query({ versions: true, limit: page }))), [id, live]);
+  const [newest, error, again] = useLoad(() => ask(object(id, '/versions', { limit: page })), [id, live]);
   const [older, setOlder] = useState(null); // the answer, with all pages that were read
   useEffect(() => setOlder(null), [newest]);
   const cursor = (older || newest)?.next_cursor;
   const more = async () => {
-    const next = await ask(object(id, query({ versions: true, limit: page, cursor })));
+    const next = await ask(object(id, '/versions', { limit: page, cursor }));
     setOlder({ ...next, versions: [...(older?.versions || []), ...next.versions] });
   };
   return { list: newest && [...newest.versions, ...(older?.versions || [])], error, again, more: cursor && more };
@@ -27,7 +27,7 @@ function useVersions(id, live) {
 // textOf gives the script of a version, and the files that it embeds.
 async function textOf(id, number) {
   if (!number) return nothing;
-  const { version } = await ask(object(id, query({ version: number })));
+  const { version } = await ask(object(id, '/versions/' + encodeURIComponent(number)));
   return { text: version.content, files: version.files || {} };
 }
 

@@ -1,0 +1,298 @@
+package api
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	callPath   = "/objects/{id}"     // calls an object
+	objectPath = "/api/objects/{id}" // the prefix of all operations on one object
+	filePath   = objectPath + "/files/{name}"
+)
+
+// route holds the operations of one path pattern.
+type route struct {
+	path    string
+	methods []string              // for the Allow header
+	ops     map[string]*operation // by method
+}
+
+// router holds the routes in the order of the operations table.
+type router []*route
+
+func newRouter() router {
+	var routes router
+	for i := range operations {
+		op := &operations[i]
+		method, path, _ := strings.Cut(op.pattern, " ")
+		r := routes.byPattern(path)
+		if r == nil {
+			r = &route{path: path, methods: []string{http.MethodOptions}, ops: map[string]*operation{}}
+			routes = append(routes, r)
+		}
+		served := []string{method}
+		if method == http.MethodGet {
+			served = append(served, http.MethodHead)
+		}
+		for _, method := range served {
+			r.ops[method] = op
+		}
+		r.methods = slices.Insert(r.methods, len(r.methods)-1, served...)
+	}
+	return routes
+}
+
+// byPattern returns the route with the given path pattern, or nil.
+func (routes router) byPattern(path string) *route {
+	for _, r := range routes {
+		if r.path == path {
+			return r
+		}
+	}
+	return nil
+}
+
+// find returns the route that matches an escaped path and the values of its path parameters. The route is nil if none matches.
+// Paths are not cleaned and a trailing slash is significant: a browser turns /api/objects/a/files/.. into /api/objects/a/,
+// and a DELETE of that path must not delete the object.
+func (routes router) find(path string) (*route, []model.Field) {
+	if target, ok := pathAliases[path]; ok {
+		path = target
+	}
+	for _, r := range routes {
+		if values, ok := r.match(path); ok {
+			return r, values
+		}
+	}
+	if isConsole(path) {
+		return routes.byPattern(consolePath), nil
+	}
+	return nil, nil
+}
+
+// match reports whether an escaped path matches the route, and returns the decoded path parameters.
+func (r *route) match(path string) ([]model.Field, bool) {
+	var values []model.Field
+	pattern := r.path
+	for {
+		literal, rest, hasParameter := strings.Cut(pattern, "{")
+		if !hasParameter {
+			return values, path == pattern
+		}
+		if !strings.HasPrefix(path, literal) {
+			return nil, false
+		}
+		name, after, _ := strings.Cut(rest, "}")
+		escaped := path[len(literal):]
+		if name != "name" {
+			escaped, _, _ = strings.Cut(escaped, "/")
+		}
+		value, err := url.PathUnescape(escaped)
+		if err != nil {
+			return nil, false
+		}
+		values = append(values, model.Field{Name: name, Value: value})
+		pattern, path = after, path[len(literal)+len(escaped):]
+	}
+}
+
+// route serves a request to the operator's listener that is not for a site.
+func (x *exchange) route() error {
+	if strings.HasPrefix(x.path(), "/objects/") {
+		return x.routeCall()
+	}
+	r, values := x.routes.find(x.r.URL.EscapedPath())
+	if r == nil {
+		return x.noSuchPath()
+	}
+	for _, v := range values {
+		x.r.SetPathValue(v.Name, v.Value)
+	}
+	var object id.Object
+	var station id.Station
+	var err error
+	if strings.HasPrefix(r.path, objectPath) {
+		object, station, err = x.objectAddress(x.r.PathValue("id"))
+		if err != nil {
+			return err
+		}
+	}
+	query, err := parseFields(x.r.URL.RawQuery, "query")
+	if err != nil {
+		return err
+	}
+	return x.run(r, object, station, query)
+}
+
+// routeCall serves /objects/{id}. It calls the object unless the query selects an alias.
+func (x *exchange) routeCall() error {
+	name, err := x.objectName()
+	if err != nil {
+		return err
+	}
+	object, station, err := x.objectAddress(name)
+	if err != nil {
+		return err
+	}
+	if !slices.Contains(methods, x.r.Method) {
+		return notAllowed(x.r.Method, methods)
+	}
+	query, err := parseFields(x.r.URL.RawQuery, "query")
+	if err != nil {
+		return err
+	}
+	alias, err := findFlagAlias(x.r.Method, query)
+	switch {
+	case err != nil:
+		return err
+	case alias != nil:
+		return x.runAlias(alias, object, station, query)
+	case station == "" && x.leadsToSite(object):
+		return nil
+	}
+	return x.invoke(object, station, query)
+}
+
+// objectAddress parses the "id" or "id@station" in a path. It also refuses to serve an object's responses and stored files as
+// code for the console, whose Content-Security-Policy trusts this whole origin.
+func (x *exchange) objectAddress(address string) (id.Object, id.Station, error) {
+	object, station, err := id.ParseAddress(address)
+	if err == nil && isConsoleCodeRequest(x.r) {
+		err = errs.New(errs.Forbidden, "cross_origin", "The console cannot load scripts or styles from an object.")
+	}
+	return object, station, err
+}
+
+// path gives the path as the client wrote it, where that matters.
+func (x *exchange) path() string {
+	if x.r.URL.RawPath != "" {
+		return x.r.URL.EscapedPath()
+	}
+	return x.r.URL.Path
+}
+
+// objectName gives what stands for {id} in /objects/{id}, or in /objects/{id}/, which many senders
+// make of it. Errors: errs.NotFound for another path.
+func (x *exchange) objectName() (string, error) {
+	path, name := x.path(), x.r.URL.Path
+	if path != "/objects/" && strings.HasSuffix(path, "/") {
+		path, name = path[:len(path)-1], name[:len(name)-1]
+	}
+	if !strings.HasPrefix(path, "/objects/") || strings.Count(path, "/") > 2 {
+		return "", x.noSuchPath()
+	}
+	return strings.TrimPrefix(name, "/objects/"), nil
+}
+
+// noSuchPath returns the 404 for an unknown path, with a hint at what the client probably meant.
+func (x *exchange) noSuchPath() error {
+	path := x.r.URL.Path
+	hint := "The API is below /api/ (see /api/openapi.json), /objects/{id} calls an object, and its website is at " + x.siteOf("{id}")
+	rest, belowObjects := strings.CutPrefix(path, "/objects/")
+	name, sitePath, _ := strings.Cut(rest, "/")
+	_, invalidID := id.ParseObject(name)
+	belowAPI, _ := x.routes.find("/api" + x.r.URL.EscapedPath())
+	switch {
+	case belowAPI != nil:
+		hint = "Did you mean /api" + clip(path) + "?"
+	case belowObjects && invalidID == nil && IsHostName(name): // for example, a page at /objects/{id} posted to a relative URL
+		hint = "The object's own paths are at its website, as in " + x.siteOf(name) + clip(sitePath)
+	}
+	return errs.New(errs.NotFound, "no_such_path", "There is nothing at %q. %s", clip(path), hint)
+}
+
+// run checks the caller's right and the query, then serves the route's operation for the request method.
+func (x *exchange) run(r *route, object id.Object, station id.Station, query []model.Field) error {
+	op, served := r.ops[x.r.Method]
+	if !served {
+		op = r.ops[r.methods[0]] // listing the methods requires the right of the first one
+	}
+	if err := x.allow(op.needs, object); err != nil {
+		return err
+	}
+	if err := x.checkStation(station); err != nil {
+		return err
+	}
+	if err := exactQuery(x.r.URL.RawQuery); err != nil {
+		return err
+	}
+	if x.r.Method == http.MethodOptions {
+		return x.options(r.methods)
+	}
+	if !served {
+		return notAllowed(x.r.Method, r.methods)
+	}
+	if err := onlyKnown(query, strings.Fields(op.params)); err != nil {
+		return err
+	}
+	a := make(args, len(query))
+	for _, f := range query {
+		a[f.Name] = f.Value
+	}
+	ctx := x.r.Context()
+	if op.timeout == endless {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithCancel(ctx)
+		defer cancel()
+		defer context.AfterFunc(x.stopped, cancel)()
+	}
+	readOnly := op.readOnly || x.r.Method == http.MethodGet || x.r.Method == http.MethodHead
+	if to := x.elsewhere(op.at, readOnly, object, station); to != "" {
+		return x.passOn(ctx, to, object)
+	}
+	if !readOnly { // a change completes even if its client disconnects
+		ctx = context.WithoutCancel(ctx)
+	}
+	if limit := cmp.Or(op.timeout, callTime); limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, limit)
+		defer cancel()
+	}
+	if op.at == syncedHome && readOnly && station == "" {
+		if err := x.Cluster.AwaitHome(ctx, object); err != nil {
+			return err
+		}
+	}
+	answer, err := op.serve(x, ctx, object, a)
+	switch {
+	case err != nil || answer == nil:
+	case x.has(x.w.Header()["Etag"]):
+		x.send(http.StatusNotModified, nil)
+	default:
+		x.sendJSON(cmp.Or(x.statusCode, http.StatusOK), append(fields{"status", "ok"}, answer...))
+	}
+	return err
+}
+
+// onlyKnown gives errs.Invalid that names the parameters that are not known.
+func onlyKnown(query []model.Field, known []string) error {
+	if slices.Contains(known, "*") {
+		return nil
+	}
+	var unknown []string
+	for _, f := range query {
+		if name := strconv.Quote(clip(f.Name)); !slices.Contains(known, f.Name) && !slices.Contains(unknown, name) {
+			if unknown = append(unknown, name); len(unknown) == 8 {
+				break // the first are enough to see what is wrong
+			}
+		}
+	}
+	if len(unknown) == 0 {
+		return nil
+	}
+	list := strings.Join(unknown, ", ")
+	if len(known) == 0 {
+		return errs.New(errs.Invalid, "unknown_parameter", "This path takes no parameters; %s was given.", list)
+	}
+	return errs.New(errs.Invalid, "unknown_parameter", "Not available in this version: %s; known here are %s.", list, strings.Join(known, ", "))
+}
