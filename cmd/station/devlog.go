@@ -63,8 +63,8 @@ func (l *devLog) add(i int, line string) {
 	}
 }
 
-// tell prints what was kept, and all that comes until the stations are ready.
-func (l *devLog) tell() {
+// release prints the buffered log lines, and prints later ones directly until the stations are ready.
+func (l *devLog) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	fmt.Fprint(l.to, strings.Join(l.kept, ""))

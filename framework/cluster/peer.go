@@ -145,7 +145,7 @@ type link struct {
 func (l *link) forward(w http.ResponseWriter, r *http.Request) error {
 	l.inFlight.Add(1)
 	defer l.inFlight.Add(-1)
-	return l.Pass(w, r)
+	return l.Forward(w, r)
 }
 
 // disconnect closes the connections.

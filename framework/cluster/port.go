@@ -273,7 +273,7 @@ func (p *port) serveMember(c *conn, station *Service) {
 	case protoRPC:
 		_ = kernelside.ServePeer(c, p.streams, p.node.peerHandler(c.from))
 	case protoStream:
-		p.streams.Take(c)
+		p.streams.Accept(c)
 	default:
 		select {
 		case p.raftConns <- c:

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	mostRecipients = 50
-	longestHeader  = 900 // bytes of a subject or an address: a line of a mail has 998
+	maxRecipients = 50
+	longestHeader = 900 // bytes of a subject or an address: a line of a mail has 998
 
 	longestMail = time.Minute
 )
@@ -51,8 +51,8 @@ func (m *Mail) message(from, id string) (*gomail.Msg, error) {
 	if err != nil {
 		return nil, fmt.Errorf("mail_from is %w", err)
 	}
-	if n := len(m.To); n == 0 || n > mostRecipients {
-		return nil, fmt.Errorf("to has %d addresses; an email needs 1 to %d", n, mostRecipients)
+	if n := len(m.To); n == 0 || n > maxRecipients {
+		return nil, fmt.Errorf("to has %d addresses; an email needs 1 to %d", n, maxRecipients)
 	}
 	to := make([]*mail.Address, len(m.To))
 	for i, text := range m.To {

@@ -62,7 +62,7 @@ func (s server) outcome(m Mail, result func(to string) error) error {
 			m.Progress.Delivered = append(m.Progress.Delivered, to)
 			continue
 		}
-		reason := textutil.Clip(s.hide(err.Error()), maxExcerpt)
+		reason := textutil.Clip(s.redact(err.Error()), maxExcerpt)
 		if errors.As(err, new(rejection)) {
 			rejected[to] = reason
 		} else {

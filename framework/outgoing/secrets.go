@@ -37,15 +37,15 @@ func (s *secrets) fill(t Text) (string, error) {
 		}
 		if s.values[p.Secret] == "" {
 			s.values[p.Secret] = v
-			s.hides(p.Secret, v)
+			s.addRedaction(p.Secret, v)
 		}
 		b.WriteString(p.Inside.write(v))
 	}
 	return b.String(), nil
 }
 
-// hides has hide replace a value, also where an answer has it escaped.
-func (s *secrets) hides(name, value string) {
+// addRedaction makes redact replace value, including its escaped forms.
+func (s *secrets) addRedaction(name, value string) {
 	var asJSON bytes.Buffer
 	e := json.NewEncoder(&asJSON)
 	e.SetEscapeHTML(false)
@@ -59,8 +59,8 @@ func (s *secrets) hides(name, value string) {
 	}
 }
 
-// hide puts the names of the secrets that were used where a text has their values.
-func (s *secrets) hide(text string) string {
+// redact replaces the value of each secret that was used with its name.
+func (s *secrets) redact(text string) string {
 	if s == nil || len(s.used) == 0 {
 		return text
 	}
@@ -68,13 +68,13 @@ func (s *secrets) hide(text string) string {
 	return strings.NewReplacer(slices.Concat(s.used...)...).Replace(text)
 }
 
-// hideURL is hide for a URL from a redirect, in which the server may have escaped a secret in its own way.
-func (s *secrets) hideURL(at *url.URL) string {
-	hidden := s.hide(at.String())
+// redactURL is redact for a redirect URL, in which the server may have escaped a secret differently.
+func (s *secrets) redactURL(at *url.URL) string {
+	hidden := s.redact(at.String())
 	for _, unescape := range []func(string) (string, error){url.PathUnescape, url.QueryUnescape} {
 		decoded, err := unescape(hidden)
 		if err == nil && s.occurIn(decoded) {
-			return s.hide(decoded)
+			return s.redact(decoded)
 		}
 	}
 	return hidden

@@ -149,8 +149,8 @@ func transact(session *smtp.Client, m *gomail.Msg, to []string) (refused map[str
 	return refused, data.Close()
 }
 
-// hide takes the password out of a text in which a server may have repeated what it was sent.
-func (s server) hide(text string) string {
+// redact removes the password from text, in case the server echoed it.
+func (s server) redact(text string) string {
 	if s.password == "" {
 		return text
 	}

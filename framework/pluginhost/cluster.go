@@ -13,7 +13,7 @@ import (
 // watchPause is how long Watch waits before it asks a plugin again that did not answer.
 const watchPause = 200 * time.Millisecond
 
-// Cluster is the cluster plugin across the lives of its process. While the process is down,
+// Cluster is the cluster plugin across restarts of its process. While the process is down,
 // Watch waits, and all else gives errs.Unavailable.
 type Cluster struct {
 	kernelside.ClusterCalls

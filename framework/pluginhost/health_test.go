@@ -55,7 +55,7 @@ func TestLastProblemIsKept(t *testing.T) {
 	}
 }
 
-// Plugins that were ended, or did not start, are not on the list: a station that starts anew within its process would
+// Plugins that were ended, or did not start, are not on the list: a station that restarts within its process would
 // never be ready again.
 func TestEndedPluginsAreForgotten(t *testing.T) {
 	t.Parallel()

@@ -66,13 +66,13 @@ func (h *Host) Close() {
 	h.run.remove()
 }
 
-func (h *Host) keep(s *Supervisor) {
+func (h *Host) register(s *Supervisor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.supervisors = append(h.supervisors, s)
 }
 
-// drop takes a supervisor that has ended off the list: a station that starts anew within its process has others.
+// drop takes a supervisor that has ended off the list: a station that restarts within its process has others.
 func (h *Host) drop(s *Supervisor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -54,8 +54,8 @@ func (h *Host) start(ctx context.Context, s Spec) (*Plugin, error) {
 	if err != nil {
 		return nil, failed(err)
 	}
-	defer theirs.Close()              //nolint:errcheck // the process has its own descriptor
-	lives, theirEnd, err := os.Pipe() // nobody writes: it ends with the process
+	defer theirs.Close()               //nolint:errcheck // the process has its own descriptor
+	exited, theirEnd, err := os.Pipe() // nobody writes: it ends with the process
 	if err != nil {
 		return nil, failed(errors.Join(err, link.Close()))
 	}
@@ -77,8 +77,8 @@ func (h *Host) start(ctx context.Context, s Spec) (*Plugin, error) {
 	_ = theirEnd.Close() // now the process alone has it
 	go func() {
 		defer close(p.gone)
-		_, _ = lives.Read(make([]byte, 1))
-		_ = lives.Close()
+		_, _ = exited.Read(make([]byte, 1))
+		_ = exited.Close()
 		for p.cmd.Process != nil && !p.client.Exited() { // for a moment
 			time.Sleep(time.Millisecond)
 		}

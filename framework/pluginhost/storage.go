@@ -7,7 +7,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Storage is the station's storage across the lives of its plugin.
+// Storage is the station's storage across restarts of its plugin.
 type Storage struct{ kernelside.StorageCalls }
 
 // Use gives what a supervisor does with a storage plugin on behalf of s. A data folder

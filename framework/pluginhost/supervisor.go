@@ -83,7 +83,7 @@ func (h *Host) Supervise(ctx context.Context, spec Spec, use Use) (*Supervisor, 
 		}
 	}
 	s := &Supervisor{host: h, spec: spec, use: use, done: make(chan struct{}), status: Status{Spec: spec, Problem: "It is being started."}}
-	h.keep(s)
+	h.register(s)
 	p, err := s.up(ctx)
 	if err != nil {
 		h.drop(s)

@@ -142,7 +142,7 @@ func BenchmarkPending(b *testing.B) {
 	}
 }
 
-// BenchmarkLoneCommit commits so seldom that each commit finds the carrier idle.
+// BenchmarkLoneCommit commits so seldom that each commit finds the flusher idle.
 func BenchmarkLoneCommit(b *testing.B) {
 	s := New(slog.New(slog.DiscardHandler), "test")
 	if err := s.Configure(b.Context(), plugin.Config{Station: here, DataDir: b.TempDir()}); err != nil {
@@ -151,7 +151,7 @@ func BenchmarkLoneCommit(b *testing.B) {
 	b.Cleanup(func() { _ = s.Close(context.Background()) })
 	var took []time.Duration
 	for n := uint64(1); b.Loop(); n++ {
-		time.Sleep(3 * carryDelay)
+		time.Sleep(3 * flushDelay)
 		c := counting("a", n)
 		began := time.Now()
 		err := s.Commit(b.Context(), []storage.Commit{c})[0]

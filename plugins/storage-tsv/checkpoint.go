@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// checkpoint makes durable all that has been carried over, says so in
+// checkpoint makes durable all that has been flushed, says so in
 // objects.tsv, and only then drops the sealed segments.
 func (s *Store) checkpoint(sealed []uint64) error {
 	if err := s.syncDamaged(); err != nil {
@@ -22,31 +22,31 @@ func (s *Store) checkpoint(sealed []uint64) error {
 	if err := s.writeRows(); err != nil {
 		return err
 	}
-	covered := slices.Collect(maps.Keys(s.carrier.oversized))
-	for o := range s.carrier.touched {
-		_, oversized := s.carrier.oversized[o]
+	covered := slices.Collect(maps.Keys(s.flusher.oversized))
+	for o := range s.flusher.touched {
+		_, oversized := s.flusher.oversized[o]
 		if !oversized && (s.logRetention > 0 || o.touched[logKind].size >= s.logSize) {
 			covered = append(covered, o)
 		}
 		o.touched = [allKinds]mark{}
 	}
-	clear(s.carrier.touched)
+	clear(s.flusher.touched)
 	if err := s.dropSegments(sealed); err != nil {
 		return err
 	}
 	return s.tidyLogs(covered)
 }
 
-// syncTouched syncs what the carrier wrote, then the directories that hold new
+// syncTouched syncs what the flusher wrote, then the directories that hold new
 // names or have lost some, then their parents.
 func (s *Store) syncTouched() error {
-	if len(s.carrier.touched) > s.syncAllAbove {
+	if len(s.flusher.touched) > s.syncAllAbove {
 		if err := s.fs.SyncAll(); !errors.Is(err, errors.ErrUnsupported) {
 			return err
 		}
 	}
 	var parents [allKinds]bool
-	for o := range s.carrier.touched {
+	for o := range s.flusher.touched {
 		for k := range allKinds {
 			if o.touched[k].data {
 				if err := s.syncTable(o, k); err != nil {
@@ -72,7 +72,7 @@ func (s *Store) syncTouched() error {
 }
 
 // syncTable syncs one of an object's tables. One that has become unusable since
-// it was written is moved aside, lest no checkpoint succeeds any more.
+// it was written is quarantined, lest no checkpoint succeeds any more.
 func (s *Store) syncTable(o *object, k kind) error {
 	o.files.Lock()
 	defer o.files.Unlock()
@@ -85,9 +85,9 @@ func (s *Store) syncTable(o *object, k kind) error {
 }
 
 // writeRows brings objects.tsv up to date: by appending, or, where half of its
-// lines would be stale, by writing it anew.
+// lines would be stale, by rewriting it.
 func (s *Store) writeRows() error {
-	if len(s.carrier.touched) == 0 {
+	if len(s.flusher.touched) == 0 {
 		return nil
 	}
 	s.rowsMu.Lock()
@@ -98,18 +98,18 @@ func (s *Store) writeRows() error {
 	if err := s.raiseBoot(named); err != nil {
 		return err
 	}
-	if s.carrier.rows+len(s.carrier.touched) > 2*s.objects.len()+1024 {
+	if s.flusher.rows+len(s.flusher.touched) > 2*s.objects.len()+1024 {
 		return s.rewriteRows()
 	}
 	var b []byte
-	for o := range s.carrier.touched {
+	for o := range s.flusher.touched {
 		start := len(b)
-		b = text.Seal(appendRow(b, &o.carried), start)
+		b = text.Seal(appendRow(b, &o.flushed), start)
 	}
 	if _, _, err := s.appendLines(objectsTable, b); err != nil {
 		return err
 	}
-	s.carrier.rows += len(s.carrier.touched)
+	s.flusher.rows += len(s.flusher.touched)
 	return vfs.SyncFile(s.fs, objectsFile)
 }
 
@@ -118,17 +118,17 @@ func (s *Store) rewriteRows() error {
 	rows := 0
 	for _, n := range s.objects.list() {
 		o := s.objects.get(n)
-		if o.carried.Incarnation == 0 {
+		if o.flushed.Incarnation == 0 {
 			continue
 		}
 		start := len(b)
-		b = text.Seal(appendRow(b, &o.carried), start)
+		b = text.Seal(appendRow(b, &o.flushed), start)
 		rows++
 	}
 	if err := vfs.Replace(s.fs, objectsFile, b, true); err != nil {
 		return err
 	}
-	s.carrier.rows = rows
+	s.flusher.rows = rows
 	return nil
 }
 

@@ -100,7 +100,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 			for n := uint64(1); b.Loop(); n++ {
 				b.StopTimer()
 				commitTo(b, s, 20_000, n)
-				if err := s.carryAll(); err != nil {
+				if err := s.flushAll(); err != nil {
 					b.Fatal(err)
 				}
 				b.StartTimer()

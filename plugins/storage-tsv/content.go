@@ -52,10 +52,10 @@ func newestFiles(pending []change) (newest []*storage.FileChange, superseded []s
 	return newest, superseded
 }
 
-// carryFiles gives the newest upload of each name its name, removes what was
+// flushFiles gives the newest upload of each name its name, removes what was
 // deleted or superseded, and appends the lines of the index. All of it may be
 // done again: after a failure, and after a crash in any state between.
-func (s *Store) carryFiles(o *object, pending []change) error {
+func (s *Store) flushFiles(o *object, pending []change) error {
 	newest, superseded := newestFiles(pending)
 	if len(newest) == 0 {
 		return nil
@@ -86,14 +86,14 @@ func (s *Store) carryFiles(o *object, pending []change) error {
 		start := len(b)
 		b = text.Seal(text.AppendFile(b, &f.File), start)
 	}
-	if err := s.carryLines(o, fileKind, b); err != nil {
+	if err := s.flushLines(o, fileKind, b); err != nil {
 		return err
 	}
 	err := s.tidyIndex(o)
 	if _, ok := errors.AsType[vfs.SyncError](err); ok || err == nil {
 		return err
 	}
-	// What was carried is there. A later change tries this again.
+	// What was flushed is there. A later change tries this again.
 	s.log.Warn("an index could not be rewritten", "file", o.table(fileKind).name, "error", err)
 	return nil
 }
@@ -104,7 +104,7 @@ func (s *Store) carryFiles(o *object, pending []change) error {
 // because it costs nothing; whoever reads the file compares the hash.
 func (s *Store) placeFile(o *object, f *storage.FileChange) error {
 	from, to := uploadPath(o.id, f.Upload), o.filePath(f.Name)
-	err := s.orAnew(o, to, &o.touched[fileKind], func() error { return vfs.UnlessMissing(s.fs.Rename(from, to)) })
+	err := s.retryAfterQuarantine(o, to, &o.touched[fileKind], func() error { return vfs.UnlessMissing(s.fs.Rename(from, to)) })
 	if err != nil {
 		return err
 	}
@@ -131,7 +131,7 @@ func (s *Store) badContent(o *object, k kind, name, why string) {
 	}
 }
 
-// tidyIndex writes an index anew, sorted and without what is stale, when it has doubled.
+// tidyIndex rewrites an index, sorted and without what is stale, when it has doubled.
 // Lines that cannot be read stay.
 func (s *Store) tidyIndex(o *object) error {
 	size := o.touched[fileKind].size
@@ -145,7 +145,7 @@ func (s *Store) tidyIndex(o *object) error {
 		b = append(append(b, line...), '\n')
 		return nil
 	}
-	files, err := s.listFiles(t, &view{tip: o.carried, onDisk: true})
+	files, err := s.listFiles(t, &view{tip: o.flushed, onDisk: true})
 	if err != nil {
 		return err
 	}
@@ -172,7 +172,7 @@ func (s *Store) eachFile(index table, use func(storage.File)) error {
 
 // wipe drops the files of an older incarnation, and nothing that the store has
 // not made. Readers that have opened them read on. Older are the changes of such
-// an incarnation that were not carried over, pending those of the present one.
+// an incarnation that were not flushed, pending those of the present one.
 func (s *Store) wipe(o *object, older, pending []change) error {
 	for k := range fileKind {
 		names, err := s.fs.ReadDir(k.dir(o.id))
@@ -192,7 +192,7 @@ func (s *Store) wipe(o *object, older, pending []change) error {
 	return s.wipeFiles(o, older, pending)
 }
 
-// drop removes a file if it is there. What cannot be removed is moved aside.
+// drop removes a file if it is there. What cannot be removed is quarantined.
 func (s *Store) drop(o *object, name string, t *mark) error {
 	err := s.fs.Remove(name)
 	switch {
@@ -209,15 +209,15 @@ func (s *Store) drop(o *object, name string, t *mark) error {
 }
 
 // wipeFiles drops the files of an older incarnation: those that the index names
-// or that a commit named that was not carried over, and the uploads of such
+// or that a commit named that was not flushed, and the uploads of such
 // commits. A name that the present incarnation sets stays: its upload is about to take
-// the place or, where a start replays what had been carried over, wipe and all, has taken
+// the place or, where a start replays what had been flushed, wipe and all, has taken
 // it, and these bytes are the only copy.
 func (s *Store) wipeFiles(o *object, older, pending []change) error {
 	index := o.table(fileKind)
 	paths := map[string]bool{}
 	err := s.eachFile(index, func(g storage.File) { paths[o.filePath(g.Name)] = true })
-	if err != nil && !ofFile(err) { // drop moves aside what cannot be used
+	if err != nil && !ofFile(err) { // drop quarantines what cannot be used
 		return err
 	}
 	for i := range older {

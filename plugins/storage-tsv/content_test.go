@@ -135,14 +135,14 @@ func TestEditedContent(t *testing.T) {
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	f.write("files/a/f", []byte("mended!!"))
+	f.write("files/a/f", []byte("repaired!!"))
 	line := f.read("files/a/index.tsv")
-	line = bytes.Replace(line, []byte(storage.Hash([]byte("content"))), []byte(storage.Hash([]byte("mended!!"))), 1)
+	line = bytes.Replace(line, []byte(storage.Hash([]byte("content"))), []byte(storage.Hash([]byte("repaired!!"))), 1)
 	line = bytes.Replace(line, []byte("\t7\t"), []byte("\t8\t"), 1)
 	line = append(line[:bytes.LastIndexByte(line, '\t')], '\n')
 	f.write("files/a/index.tsv", line)
 	s = f.open()
-	wantFiles(t, s, map[string]string{"f": "mended!!"})
+	wantFiles(t, s, map[string]string{"f": "repaired!!"})
 	if s.damage.count() != 0 {
 		t.Error("an edit counts as damage")
 	}
@@ -231,8 +231,8 @@ func TestBadFileOfFiles(t *testing.T) {
 	}
 }
 
-// TestNewLifeDropsFiles: what the store has not made stays.
-func TestNewLifeDropsFiles(t *testing.T) {
+// TestNewIncarnationDropsFiles: what the store has not made stays.
+func TestNewIncarnationDropsFiles(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	put(t, s, 1, map[string]string{"f": "content", ".g": "other"})
@@ -240,8 +240,8 @@ func TestNewLifeDropsFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.write("files/a/notes.txt", []byte("mine"))
-	pending := putting(t, s, 2, map[string]string{"h": "never carried over"})
-	next := putting(t, s, 3, map[string]string{"i": "of the new life"})
+	pending := putting(t, s, 2, map[string]string{"h": "never flushed"})
+	next := putting(t, s, 3, map[string]string{"i": "of the new incarnation"})
 	next.Incarnation = 2
 	if err := errors.Join(s.Commit(t.Context(), []storage.Commit{pending, next})...); err != nil {
 		t.Fatal(err)
@@ -249,7 +249,7 @@ func TestNewLifeDropsFiles(t *testing.T) {
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	wantFiles(t, s, map[string]string{"i": "of the new life"})
+	wantFiles(t, s, map[string]string{"i": "of the new incarnation"})
 	if names, err := s.fs.ReadDir("files/a"); err != nil || !slices.Equal(names, []string{"i", "index.tsv", "notes.txt"}) {
 		t.Errorf("left are %v, %v", names, err)
 	}
@@ -282,7 +282,7 @@ func namesAreDurable(t testing.TB) {
 	}
 }
 
-// TestPowerCutWithinAWipe: what the index of an older life names is gone for good
+// TestPowerCutWithinAWipe: what the index of an older incarnation names is gone for good
 // before the index is, in whatever order the names reach the disk.
 func TestPowerCutWithinAWipe(t *testing.T) { powerCutWithinAWipe(t) }
 

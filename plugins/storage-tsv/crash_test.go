@@ -364,7 +364,7 @@ func (h *history) work(t testing.TB, s *Store, rnd *rand.Rand, m *memFS, steps i
 		case 2:
 			_ = s.round(rnd.IntN(3) == 0)
 		default:
-			if len(s.journal.Sealed) > maxSealed { // Commit would wait for a carrier
+			if len(s.journal.Sealed) > maxSealed { // Commit would wait for a flusher
 				_ = s.round(false)
 			}
 			if len(s.journal.Sealed) <= maxSealed {
@@ -381,7 +381,7 @@ func (s *Store) tick() error {
 	err := s.journal.Flush()
 	s.journalMu.Unlock()
 	if err != nil {
-		s.end(err)
+		s.failStop(err)
 	}
 	return err
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// TestTornTailThatWasCarriedOver: the disk lost a batch that it had, and what is
+// TestTornTailThatWasFlushed: the disk lost a batch that it had, and what is
 // committed next begins where the good part ends.
-func TestTornTailThatWasCarriedOver(t *testing.T) {
+func TestTornTailThatWasFlushed(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	count(t, s, "a", 1, 5)

@@ -92,10 +92,10 @@ func whereabouts(name string, f io.ReaderAt, at int64) []any {
 
 const damagedHeader = "time\tfile\toffset\tline\twhy\ttext\tcrc\n"
 
-// keepAside reports bytes that are about to be cut off or dropped, and copies them to
+// quarantineBytes reports bytes that are about to be cut off or dropped, and copies them to
 // damaged/lines.tsv, durably. Where it gives an error they must stay where they are: it
 // would be the only copy. A failed fsync is a vfs.SyncError.
-func (s *Store) keepAside(name string, f io.ReaderAt, at int64, raw []byte, why string) error {
+func (s *Store) quarantineBytes(name string, f io.ReaderAt, at int64, raw []byte, why string) error {
 	s.damage.lines.Add(1)
 	where := whereabouts(name, f, at)
 	s.log.Warn("damage: left out, a copy is in damaged/lines.tsv", append(where, "bytes", len(raw), "why", why)...)
@@ -147,7 +147,7 @@ func (s *Store) keepCopy(line []byte) error {
 // stands under its name, a sector is bad. A full disk or too many open files would
 // fail any other file as well. Rights that are missing are no damage: the content
 // is whole, and an object that went on without it would answer from a state that
-// is not its own. The file stays where it is until somebody mends its rights, and
+// is not its own. The file stays where it is until somebody repairs its rights, and
 // each attempt says which file it is.
 func ofFile(err error) bool {
 	if _, ok := errors.AsType[vfs.SyncError](err); ok || err == nil {
@@ -158,16 +158,14 @@ func ofFile(err error) bool {
 	}, func(general syscall.Errno) bool { return errors.Is(err, general) })
 }
 
-// orAnew does what needs one of an object's files. Where the file itself is the
-// cause of a failure, it is moved to damaged/ and a new one begun in its place:
-// one object's bad file must not keep the journal from being carried over, which
-// in time would stop them all.
-func (s *Store) orAnew(o *object, name string, t *mark, do func() error) error {
+// retryAfterQuarantine runs an operation on one of an object's files. If the file itself makes it fail, the file is quarantined
+// and the operation runs again. One bad file must not block the flusher, because that would eventually stop all objects.
+func (s *Store) retryAfterQuarantine(o *object, name string, t *mark, do func() error) error {
 	cause := do()
 	if !ofFile(cause) {
 		return cause
 	}
-	from, aside, err := s.moveAside(o, name)
+	from, quarantined, err := s.quarantineFile(o, name)
 	if err != nil {
 		return errors.Join(cause, err)
 	}
@@ -178,24 +176,24 @@ func (s *Store) orAnew(o *object, name string, t *mark, do func() error) error {
 		if from != name {
 			_ = s.fs.Remove(from)
 		}
-		return errors.Join(cause, err, s.fs.Rename(aside, from))
+		return errors.Join(cause, err, s.fs.Rename(quarantined, from))
 	}
-	return s.movedAside(from, aside, t, cause)
+	return s.finishQuarantine(from, quarantined, t, cause)
 }
 
-// giveUp moves a file aside that cannot be used where nothing is to be done again.
+// giveUp quarantines a file that cannot be used where nothing is to be done again.
 func (s *Store) giveUp(o *object, name string, t *mark, cause error) error {
-	from, aside, err := s.moveAside(o, name)
+	from, quarantined, err := s.quarantineFile(o, name)
 	if err != nil {
 		return errors.Join(cause, err)
 	}
 	t.data = false
-	return s.movedAside(from, aside, t, cause)
+	return s.finishQuarantine(from, quarantined, t, cause)
 }
 
-// moveAside moves a file, or what stands where the file's folder should be,
+// quarantineFile moves a file, or what stands where the file's folder should be,
 // to damaged/<kind>-<object>-<n>.
-func (s *Store) moveAside(o *object, name string) (from, aside string, err error) {
+func (s *Store) quarantineFile(o *object, name string) (from, quarantined string, err error) {
 	from = name
 	what := strings.TrimSuffix(path.Base(name), path.Ext(name))
 	if strings.HasPrefix(name, "files/") && path.Base(name) != indexFile {
@@ -205,12 +203,12 @@ func (s *Store) moveAside(o *object, name string) (from, aside string, err error
 		from = path.Dir(name)
 		what = path.Dir(from)
 	}
-	aside, err = s.renameAside(from, what+"-"+string(o.id))
-	return from, aside, err
+	quarantined, err = s.moveToQuarantine(from, what+"-"+string(o.id))
+	return from, quarantined, err
 }
 
-// renameAside gives a file or folder a free name in damaged/.
-func (s *Store) renameAside(from, begin string) (aside string, err error) {
+// moveToQuarantine moves a file or folder to an unused name in damaged/.
+func (s *Store) moveToQuarantine(from, begin string) (quarantined string, err error) {
 	if err := s.fs.Mkdir("damaged"); err != nil {
 		return "", err
 	}
@@ -222,15 +220,14 @@ func (s *Store) renameAside(from, begin string) (aside string, err error) {
 	for slices.Contains(names, fmt.Sprintf("%s-%d", begin, n)) {
 		n++
 	}
-	aside = fmt.Sprintf("damaged/%s-%d", begin, n)
-	return aside, s.fs.Rename(from, aside)
+	quarantined = fmt.Sprintf("damaged/%s-%d", begin, n)
+	return quarantined, s.fs.Rename(from, quarantined)
 }
 
-// movedAside says so, and makes the new name durable before a checkpoint may
-// make the loss of the old one durable.
-func (s *Store) movedAside(from, aside string, t *mark, cause error) error {
+// finishQuarantine logs the quarantine, and makes the new name durable before a checkpoint can make the loss of the old one durable.
+func (s *Store) finishQuarantine(from, quarantined string, t *mark, cause error) error {
 	t.names = true
-	s.log.Error("damage: a file cannot be used; it was moved aside, and a new one is begun in its place", "file", from, "moved_to", aside, "error", cause)
+	s.log.Error("damage: a file cannot be used; it was quarantined, and a new one is begun in its place", "file", from, "moved_to", quarantined, "error", cause)
 	s.damage.unsynced.Store(true)
 	return s.syncDamaged()
 }

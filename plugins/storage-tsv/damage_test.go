@@ -162,9 +162,9 @@ func TestLostRow(t *testing.T) {
 	}
 }
 
-// TestLostRowOfALaterLife loses the row of an object in its second
+// TestLostRowOfALaterIncarnation loses the row of an object in its second
 // incarnation: the journal says so, and its files are kept.
-func TestLostRowOfALaterLife(t *testing.T) {
+func TestLostRowOfALaterIncarnation(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	for n := uint64(1); n <= 3; n++ {
@@ -197,7 +197,7 @@ func TestLostRowOfALaterLife(t *testing.T) {
 
 // TestFailedFsyncOfACopy: what is going to be cut off is copied first. Where the
 // copy or its name cannot be synced the store ends, as after any failed fsync, and
-// nothing is cut off: whether a reader meets it, the carrier or a start.
+// nothing is cut off: whether a reader meets it, the flusher or a start.
 func TestFailedFsyncOfACopy(t *testing.T) {
 	start := func(t *testing.T, m *memFS, s *Store) error {
 		if err := s.abandon(); err != nil {
@@ -217,7 +217,7 @@ func TestFailedFsyncOfACopy(t *testing.T) {
 			_, err := s.Load(t.Context(), "a")
 			return err
 		}},
-		"carrier": {"state/a/state.tsv", func(b []byte) []byte { return append(b, "precious"...) }, func(_ *testing.T, _ *memFS, s *Store) error {
+		"flusher": {"state/a/state.tsv", func(b []byte) []byte { return append(b, "precious"...) }, func(_ *testing.T, _ *memFS, s *Store) error {
 			return s.round(false)
 		}},
 		"start, log": {"logs/a/log.tsv", func(b []byte) []byte { return append(b, "precious\n"...) }, start},

@@ -81,9 +81,9 @@ func withoutDescriptor(t *testing.T, seed uint64, at int, folders map[string]int
 	return came
 }
 
-// TestMovedAsideWithoutDescriptor: a file that was moved to damaged/ while that folder
+// TestQuarantineWithoutDescriptor: a file that was moved to damaged/ while that folder
 // could not be opened is there when its loss in its own folder is durable.
-func TestMovedAsideWithoutDescriptor(t *testing.T) {
+func TestQuarantineWithoutDescriptor(t *testing.T) {
 	var ended error
 	m := newMemFS()
 	s := memStore(t, m, &ended)
@@ -112,7 +112,7 @@ func TestMovedAsideWithoutDescriptor(t *testing.T) {
 	}
 	m = m.after(lost, nil)
 	if n := m.find("damaged/state-a-1"); n == nil || !bytes.Contains(n.data, []byte("\nk2\t")) {
-		t.Errorf("what was moved aside is lost: %v", m.root.list())
+		t.Errorf("what was quarantined is lost: %v", m.root.list())
 	}
 }
 
@@ -134,7 +134,7 @@ func TestUploadWithoutFolder(t *testing.T) {
 	wantFiles(t, s, map[string]string{"f": "one"})
 }
 
-// TestImportTakesUploadsAway: an import moves a folder of no object aside, and with it
+// TestImportTakesUploadsAway: an import quarantines a folder of no object, and with it
 // what was uploaded. No commit can name that any more, and the upload that goes on ends.
 func TestImportTakesUploadsAway(t *testing.T) {
 	h, b := archived(t)
@@ -223,7 +223,7 @@ func (f *placingFS) Rename(from, to string) error {
 // descriptorsFS counts the files that are open.
 type descriptorsFS struct {
 	*memFS
-	open, most atomic.Int64
+	open, limit atomic.Int64
 }
 
 type countedFile struct {
@@ -238,7 +238,7 @@ func (f *descriptorsFS) Open(name string, m vfs.Mode) (vfs.File, error) {
 		return nil, err
 	}
 	n := f.open.Add(1)
-	f.most.Store(max(n, f.most.Load()))
+	f.limit.Store(max(n, f.limit.Load()))
 	return &countedFile{File: h, f: f}, nil
 }
 
@@ -247,7 +247,7 @@ func (h *countedFile) Close() error {
 	return h.File.Close()
 }
 
-// exporting opens a store with an object a of so many files, which are carried over,
+// exporting opens a store with an object a of so many files, which are flushed,
 // and begins to export it.
 func exporting(t *testing.T, files int) (*Store, *descriptorsFS, map[string]string, io.ReadCloser) {
 	t.Helper()
@@ -269,7 +269,7 @@ func exporting(t *testing.T, files int) (*Store, *descriptorsFS, map[string]stri
 	for name, content := range pending {
 		view[name] = content
 	}
-	f.most.Store(f.open.Load())
+	f.limit.Store(f.open.Load())
 	r, err := s.Export(t.Context(), "a")
 	if err != nil {
 		t.Fatal(err)
@@ -305,7 +305,7 @@ func TestExportOpensFilesOneByOne(t *testing.T) {
 	if _, err := s.Import(t.Context(), "b", r); err != nil {
 		t.Fatal(err)
 	}
-	if n := f.most.Load(); n > 40 {
+	if n := f.limit.Load(); n > 40 {
 		t.Errorf("%d files were open at a time", n)
 	}
 	got := map[string]string{}
@@ -353,16 +353,16 @@ func wantClosed(t *testing.T, s *Store, f *descriptorsFS) {
 }
 
 // TestExportOfChangedFiles: an export keeps no more than maxHeld files open for what
-// changes before it comes to it, and a life that ends, ends it.
+// changes before it comes to it, and an incarnation that ends, ends it.
 func TestExportOfChangedFiles(t *testing.T) {
-	for _, how := range []string{"many", "life"} {
+	for _, how := range []string{"many", "incarnation"} {
 		t.Run(how, func(t *testing.T) {
 			s, f, view, r := exporting(t, maxHeld+50)
 			for name := range view {
 				view[name] += ", later"
 			}
 			c := putting(t, s, 3, view)
-			if how == "life" {
+			if how == "incarnation" {
 				c.Incarnation = 2
 			}
 			if err := s.Commit(t.Context(), batchOf(c))[0]; err != nil {
@@ -371,7 +371,7 @@ func TestExportOfChangedFiles(t *testing.T) {
 			if err := s.round(true); err != nil {
 				t.Fatal(err)
 			}
-			if n := f.most.Load(); n > maxHeld+40 {
+			if n := f.limit.Load(); n > maxHeld+40 {
 				t.Errorf("%d files were open at a time", n)
 			}
 			if _, err := io.Copy(io.Discard, r); !errs.Is(err, errs.Unavailable) || !strings.Contains(err.Error(), "Try again") {

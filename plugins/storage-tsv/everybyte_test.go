@@ -46,7 +46,7 @@ var hows = map[string]func(b []byte, at int) []byte{
 	},
 }
 
-// derived says of a kind of file that what it holds can be made anew: damage is
+// derived says of a kind of file that what it holds can be made again: damage is
 // no loss, and need not be reported.
 func derived(name string) bool {
 	return strings.HasPrefix(name, "damaged/")
@@ -171,7 +171,7 @@ func (p *specimen) between(used []byte, from int) (keys []string) {
 func TestEveryByte(t *testing.T) {
 	testenv.SkipIfRace(t)
 	runs := 0
-	for _, journal := range []string{"pending", "carried", "single"} {
+	for _, journal := range []string{"pending", "flushed", "single"} {
 		p := newSpecimen(t, journal)
 		diff(t, "the specimen", p.read(t, p.open(t, p.fs.after(lost, nil), slog.DiscardHandler)), p.all)
 		for _, name := range p.fs.files() {
@@ -228,7 +228,7 @@ func (p *specimen) strike(t *testing.T, d stroke) {
 	got := p.read(t, s)
 	if d.file == objectsFile && !d.wholeLines(good) {
 		for _, name := range []id.Object{"a", "b", "c"} {
-			o := s.objects.get(name).look()
+			o := s.objects.get(name).snapshot()
 			if _, ok := got[fmt.Sprintf("%s version %d", name, o.Head)]; !ok || got[fmt.Sprintf("%s version %d", name, o.Head+1)] != "" {
 				t.Errorf("the head of %s is %d", name, o.Head)
 			}
@@ -298,7 +298,7 @@ func (p *specimen) wantReport(t *testing.T, d stroke, good, bad []byte, changed 
 	t.Helper()
 	if derived(d.file) {
 		if strings.Contains(log, `msg="damage`) {
-			t.Error("damage is reported of what can be made anew")
+			t.Error("damage is reported of what can be made again")
 		}
 		return
 	}

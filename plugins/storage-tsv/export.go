@@ -52,10 +52,10 @@ type export struct {
 	state    []storage.StateChange
 	log      *logView
 	versions []storage.Version    // newest first, pending ones with their texts
-	files    []storage.FileChange // pending ones with their uploads, which the carrier may have renamed since
+	files    []storage.FileChange // pending ones with their uploads, which the flusher may have renamed since
 
 	// Guarded by o.files.
-	held  map[string]vfs.File // what the carrier was about to take away
+	held  map[string]vfs.File // what the flusher was about to take away
 	lost  error               // why there is no more of that
 	begun string              // the last file of which the bytes were opened: they are written by name
 }
@@ -64,14 +64,14 @@ type export struct {
 // came to them. The others are opened when they are written.
 const maxHeld = 512
 
-// openExport takes the view. While it holds the object's lock nothing is carried
-// over, and what is committed meanwhile is behind the view. The bytes of files are
-// opened when they are written, or by the carrier before it changes them: an object
+// openExport takes the view. While it holds the object's lock nothing is
+// flushed, and what is committed meanwhile is behind the view. The bytes of files are
+// opened when they are written, or by the flusher before it changes them: an object
 // may have more files than a process descriptors.
 func (s *Store) openExport(o *object) (*export, error) {
 	o.files.Lock()
 	defer o.files.Unlock()
-	e := &export{view: o.look(), s: s, o: o, held: map[string]vfs.File{}}
+	e := &export{view: o.snapshot(), s: s, o: o, held: map[string]vfs.File{}}
 	v, err := s.viewState(o, e.view)
 	if err != nil {
 		return nil, err
@@ -99,7 +99,7 @@ func (e *export) file(name string) (i int, there bool) {
 // hold opens the bytes of the files of the view that are about to be changed, with
 // o.files held, for an export that has not come to them.
 func (e *export) hold(changes []*storage.FileChange) {
-	if e.o.look().Incarnation != e.Incarnation {
+	if e.o.snapshot().Incarnation != e.Incarnation {
 		return // its files are gone
 	}
 	for _, c := range changes {
@@ -127,7 +127,7 @@ func (e *export) content(f *storage.File) (io.ReadCloser, error) {
 	case held:
 	case e.lost != nil:
 		return nil, e.lost
-	case e.o.look().Incarnation != e.Incarnation:
+	case e.o.snapshot().Incarnation != e.Incarnation:
 		return nil, errGone
 	default:
 		var err error

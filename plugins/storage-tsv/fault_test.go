@@ -23,15 +23,15 @@ import (
 // smallSegment is a segment size that a test may write as often as it likes.
 const smallSegment = 64 << 10
 
-func TestKillAfterCarryOver(t *testing.T) {
+func TestKillAfterFlush(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	count(t, s, "a", 1, 5)
-	if err := s.round(true); err != nil { // carried and checkpointed
+	if err := s.round(true); err != nil { // flushed and checkpointed
 		t.Fatal(err)
 	}
 	count(t, s, "a", 6, 9)
-	if err := s.round(false); err != nil { // carried, not checkpointed
+	if err := s.round(false); err != nil { // flushed, not checkpointed
 		t.Fatal(err)
 	}
 	count(t, s, "a", 10, 11)
@@ -159,10 +159,10 @@ func TestFullDisk(t *testing.T) {
 		t.Errorf("health is %+v while no commit can be written", h)
 	}
 	if err := s.round(false); err == nil {
-		t.Error("a carry-over on a full disk succeeded")
+		t.Error("a flush on a full disk succeeded")
 	}
 	if h := s.Health(t.Context()); h.OK {
-		t.Error("health is fine while nothing can be carried over")
+		t.Error("health is fine while nothing can be flushed")
 	}
 	wantCount(t, s, "a", 1, 2)
 	m.fail = nil
@@ -170,7 +170,7 @@ func TestFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if h := s.Health(t.Context()); h.OK {
-		t.Error("health is fine before a commit was written again: what was carried over needs no room of the journal")
+		t.Error("health is fine before a commit was written again: what was flushed needs no room of the journal")
 	}
 	count(t, s, "a", 3, 4)
 	if h := s.Health(t.Context()); !h.OK {
@@ -216,7 +216,7 @@ func TestFailedWriteIsTakenBack(t *testing.T) {
 		return nil
 	}
 	if err := s.round(false); err == nil {
-		t.Error("a carry-over succeeded whose writes fail")
+		t.Error("a flush succeeded whose writes fail")
 	}
 	wantCount(t, s, "a", 1, 2)
 	m.fail = nil
@@ -311,7 +311,7 @@ func TestFailedFsyncEndsTheStore(t *testing.T) {
 	}
 }
 
-// TestBackPressure fills the journal while nothing is carried over.
+// TestBackPressure fills the journal while nothing is flushed.
 func TestBackPressure(t *testing.T) {
 	f := newFolder(t)
 	s := openStore(t, f.config, func(s *Store) { s.manual, s.segmentSize = true, 1 })

@@ -75,7 +75,7 @@ func (h *history) sameFiles(t testing.TB, name id.Object, s *Store, commits []st
 	t.Helper()
 	want := filesOf(commits)
 	if o := s.objects.get(name); o != nil {
-		tip := o.look().tip
+		tip := o.snapshot().tip
 		want = slices.DeleteFunc(want, func(f storage.File) bool { return tip.forgot(f.Deleted, f.Stamp) })
 	}
 	got, err := s.Files(context.Background(), storage.FilesQuery{Object: name, Limit: 100, Tombstones: true})
@@ -102,7 +102,7 @@ func (h *history) sameFiles(t testing.TB, name id.Object, s *Store, commits []st
 }
 
 // nothingLeft checks that the folders hold nothing but the files there are, once
-// they have been written to and everything is carried over.
+// they have been written to and everything is flushed.
 func (h *history) nothingLeft(t testing.TB, s *Store, m *memFS) {
 	t.Helper()
 	if err := s.round(true); err != nil {

@@ -58,7 +58,7 @@ func newFolder(t *testing.T) *folder {
 	return &folder{t: t, config: plugin.Config{Station: here, DataDir: filepath.Join(t.TempDir(), "deep", "data")}}
 }
 
-// open opens the folder with a store whose carrier the test drives.
+// open opens the folder with a store whose flusher the test drives.
 func (f *folder) open() *Store {
 	f.t.Helper()
 	return openStore(f.t, f.config, func(s *Store) {

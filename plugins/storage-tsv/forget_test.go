@@ -54,7 +54,7 @@ func TestForgottenLinesGo(t *testing.T) {
 	diff(t, "state", held(t, s), []string{"a=1", "c=", "d=5"})
 }
 
-// TestForgottenFilesGo: an index that is written anew has no line of a deletion that is forgotten.
+// TestForgottenFilesGo: an index that is rewritten has no line of a deletion that is forgotten.
 func TestForgottenFilesGo(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()

@@ -50,7 +50,7 @@ func TestHandmadeStateLine(t *testing.T) {
 }
 
 // TestHandmadeFileLine: no line of an index names a file outside its folder, for a
-// list, a read, or the wipe of a new life.
+// list, a read, or the wipe of a new incarnation.
 func TestHandmadeFileLine(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
@@ -78,7 +78,7 @@ func TestHandmadeFileLine(t *testing.T) {
 			}
 			for name, want := range map[string]bool{"files/a/f": false, "files/b/index.tsv": true, "station.tsv": true} {
 				if _, err := os.Stat(f.path(name)); (err == nil) != want {
-					t.Errorf("%q %s: a new life leaves %s: %v, want %v", cols[0], how, name, err == nil, want)
+					t.Errorf("%q %s: a new incarnation leaves %s: %v, want %v", cols[0], how, name, err == nil, want)
 				}
 			}
 			f.write("files/a/f", []byte("content"))

@@ -41,9 +41,9 @@ func (s *Store) Import(ctx context.Context, name id.Object, r io.Reader) (storag
 	defer s.unreserve(name)
 	in := &importer{ctx: ctx, s: s, name: name, newest: logfile.NoTime}
 	if in.before = s.objects.get(name); in.before != nil {
-		in.there = in.before.look().ObjectInfo
+		in.there = in.before.snapshot().ObjectInfo
 	}
-	for _, step := range []func() error{in.begin, func() error { return archive.Read(r, in) }, in.end, in.awaitCarrier, in.commit} {
+	for _, step := range []func() error{in.prepare, func() error { return archive.Read(r, in) }, in.syncFiles, in.awaitFlusher, in.commit} {
 		if err := step(); err != nil {
 			return storage.ObjectInfo{}, in.failed(err)
 		}
@@ -118,7 +118,7 @@ func (in *importer) failed(err error) error {
 	}
 	err = errors.Join(err, in.s.dropImport(in.name))
 	if fe, ok := errors.AsType[vfs.SyncError](err); ok {
-		in.s.end(fe)
+		in.s.failStop(fe)
 	}
 	if e, ok := errors.AsType[*errs.Error](err); ok {
 		return e
@@ -139,8 +139,8 @@ func (in *importer) write(name string, content io.Reader) error {
 	return in.finish(w)
 }
 
-// begin makes the marker and the folders, empty.
-func (in *importer) begin() error {
+// prepare creates the import marker and the empty folders.
+func (in *importer) prepare() error {
 	if err := in.s.fs.Mkdir("incoming"); err != nil {
 		return err
 	}
@@ -259,8 +259,8 @@ func (in *importer) Entry(e storage.Entry) error {
 	return in.closeLog()
 }
 
-// end makes all files durable, and their names.
-func (in *importer) end() error {
+// syncFiles makes all imported files and their names durable.
+func (in *importer) syncFiles() error {
 	if _, err := in.tables[stateKind].Write(appendSeal(nil, in.tables[stateKind].Size)); err != nil {
 		return err
 	}

@@ -37,10 +37,10 @@ func archived(t testing.TB) (*history, []byte) {
 // of that name was deleted before.
 func TestImportCrashes(t *testing.T) {
 	from, archive := archived(t)
-	for _, anew := range []bool{false, true} {
+	for _, replace := range []bool{false, true} {
 		there, gone := 0, 0
 		for _, f := range []fate{lost, killed, mixed} {
-			for at := 1; importCrash(t, from, archive, anew, f, at, &there, &gone); at++ {
+			for at := 1; importCrash(t, from, archive, replace, f, at, &there, &gone); at++ {
 			}
 		}
 		t.Logf("%d starts found the object, %d did not", there, gone)
@@ -75,7 +75,7 @@ func deleteFirst(t testing.TB, s *Store, commits []storage.Commit) []byte {
 
 // importCrash crashes one import at one operation, and says whether that came
 // before its end.
-func importCrash(t testing.TB, from *history, archive []byte, anew bool, f fate, at int, there, gone *int) bool {
+func importCrash(t testing.TB, from *history, archive []byte, replace bool, f fate, at int, there, gone *int) bool {
 	commits := slices.Clone(from.acked["o1"])
 	for i := range commits {
 		commits[i].Working, commits[i].Due = 0, storage.Held // no script file comes with an archive, and a copy does not act
@@ -90,7 +90,7 @@ func importCrash(t testing.TB, from *history, archive []byte, anew bool, f fate,
 		t.Fatal(err)
 	}
 	nothing := uint64(0) // the sequence without the import
-	if anew {
+	if replace {
 		archive, nothing = append(deleteFirst(t, s, commits), archive...), 2
 	}
 	m.crashAt = m.ops + at
@@ -141,11 +141,11 @@ func importCrash(t testing.TB, from *history, archive []byte, anew bool, f fate,
 	return came
 }
 
-// TestExportWhileChanging exports an object while it is changed, carried over and
+// TestExportWhileChanging exports an object while it is changed, flushed and
 // checkpointed: each archive is the object as one of its commits left it.
 func TestExportWhileChanging(t *testing.T) {
 	f := newFolder(t)
-	s := openStore(t, f.config, func(s *Store) { s.segmentSize, s.carryDelay, s.logSize = 16<<10, 0, 600 })
+	s := openStore(t, f.config, func(s *Store) { s.segmentSize, s.flushDelay, s.logSize = 16<<10, 0, 600 })
 	count(t, s, "a", 1, 3)
 	done := make(chan struct{})
 	go func() {

@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// An object's state lies in up to three files of the same lines. The carrier
+// An object's state lies in up to three files of the same lines. The flusher
 // appends to state.tsv; when that has grown it is merged into middle.tsv, and
 // middle.tsv in turn into base.tsv. These two are sorted by the bytes of the
 // keys, hold each key once, and are only ever replaced as a whole. A key's value
@@ -115,9 +115,9 @@ func (v *stateView) close() {
 // openState gives a view of an object with its files of state. The caller
 // closes it.
 func (s *Store) openState(o *object) (*stateView, error) {
-	o.files.Lock() // a round of the carrier is either before the view or after it
+	o.files.Lock() // a round of the flusher is either before the view or after it
 	defer o.files.Unlock()
-	return s.viewState(o, o.look())
+	return s.viewState(o, o.snapshot())
 }
 
 // viewState is openState for a caller that holds o.files since before the view.
@@ -141,7 +141,7 @@ func (s *Store) viewState(o *object, at view) (*stateView, error) {
 // moved whole lines.
 var errUnsorted = errors.New("a file of state is not sorted")
 
-// unsealed has an object's files read whole until they are sorted anew, where an error says
+// unsealed has an object's files read whole until they are sorted again, where an error says
 // that they are not sorted.
 func (s *Store) unsealed(o *object, err error) bool {
 	if !errors.Is(err, errUnsorted) {
@@ -154,7 +154,7 @@ func (s *Store) unsealed(o *object, err error) bool {
 }
 
 // readState calls use with a view of an object's state, and again where it finds
-// out that a file is not sorted. The carrier is told what it has to merge.
+// out that a file is not sorted. The flusher is told what it has to merge.
 func (s *Store) readState(o *object, use func(*stateView) error) error {
 	for {
 		v, err := s.openState(o)
@@ -180,7 +180,7 @@ func (s *Store) readState(o *object, use func(*stateView) error) error {
 	}
 }
 
-// wantMerge tells the carrier to look at an object's files of state, and reports whether that is news to it.
+// wantMerge tells the flusher to look at an object's files of state, and reports whether that is news to it.
 func (s *Store) wantMerge(o *object) bool {
 	o.mu.Lock()
 	first := !o.merging
@@ -201,8 +201,8 @@ const mergeTurn = 100 * time.Millisecond
 // the other. A merge that fails loses nothing and holds nobody up: it is tried
 // again when a round does everything, that is, once a minute.
 func (s *Store) mergeAll(all bool) {
-	c := &s.carrier
-	c.merges = append(c.merges, s.dirt.merges.take()...)
+	c := &s.flusher
+	c.merges = append(c.merges, s.dirt.merges.drain()...)
 	if all {
 		c.merges, c.failing = append(c.merges, c.failing...), nil
 	}
@@ -215,7 +215,7 @@ func (s *Store) mergeAll(all bool) {
 		s.setMerging(o, false) // whoever wants one from here on means the new files
 		err := s.mergeObject(o)
 		if fe, ok := errors.AsType[vfs.SyncError](err); ok {
-			s.end(fe)
+			s.failStop(fe)
 			return
 		}
 		if err != nil {
@@ -231,9 +231,9 @@ func (s *Store) mergeAll(all bool) {
 }
 
 // mergeObject does what an object's files of state want: state.tsv into
-// middle.tsv, and that into base.tsv. What is not to be relied on is sorted anew.
+// middle.tsv, and that into base.tsv. What is not to be relied on is sorted again.
 //
-// Nobody but the carrier changes these files, so that they are read and the new
+// Nobody but the flusher changes these files, so that they are read and the new
 // one written without o.files; it is held where names change, for a moment.
 func (s *Store) mergeObject(o *object) error {
 	if err := s.dropUnusable(o); err != nil {
@@ -260,7 +260,7 @@ func (s *Store) setMerging(o *object, merging bool) {
 	o.merging = merging
 }
 
-// dropUnusable moves aside what stands under the name of a file of state and can be
+// dropUnusable quarantines what stands under the name of a file of state and can be
 // none, a directory for example. A file with a bad sector stays where it is, since
 // most of it can still be saved, and nothing waits for a merge.
 func (s *Store) dropUnusable(o *object) error {
@@ -305,7 +305,7 @@ func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	name := o.levelPath(to)
 	var forgotten hlc.Time
 	if to == base { // there is no older file out of which a deleted key could come back
-		forgotten = o.carried.Forgotten
+		forgotten = o.flushed.Forgotten
 	}
 	if err := s.merge(name+".tmp", forgotten, above, &v.files[to]); err != nil {
 		return err

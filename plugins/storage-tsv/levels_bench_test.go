@@ -154,7 +154,7 @@ func BenchmarkSets(b *testing.B) {
 }
 
 // BenchmarkWritten sets single keys of an object with 100,000, a round of the
-// carrier every 100: written is how many bytes go into the files of state for each
+// flusher every 100: written is how many bytes go into the files of state for each
 // byte of a line that is set.
 func BenchmarkWritten(b *testing.B) {
 	dir := b.TempDir()

@@ -365,7 +365,7 @@ func TestManyTombstones(t *testing.T) {
 // TestReadersAndMerges reads while merges of both kinds replace the files.
 func TestReadersAndMerges(t *testing.T) {
 	f := newFolder(t)
-	s := openStore(t, f.config, func(s *Store) { s.levels, s.carryDelay = levelSizes{recent: 2 << 10, middle: 4 << 10}, 0 })
+	s := openStore(t, f.config, func(s *Store) { s.levels, s.flushDelay = levelSizes{recent: 2 << 10, middle: 4 << 10}, 0 })
 	var keys []string
 	for i := range 300 {
 		keys = append(keys, fmt.Sprintf("k%03d", i))

@@ -51,13 +51,13 @@ func (s *Store) listLog(o *object) (*logFiles, error) {
 	return l, nil
 }
 
-// carryLog appends the lines of the log.
-func (s *Store) carryLog(o *object, pending []change) error {
-	b := s.carrier.buf[:0]
+// flushLog appends the lines of the log.
+func (s *Store) flushLog(o *object, pending []change) error {
+	b := s.flusher.buf[:0]
 	for i := range pending {
 		b = append(b, pending[i].log...)
 	}
-	s.carrier.buf = b
+	s.flusher.buf = b
 	if len(b) > 0 && o.touched[logKind].size == 0 {
 		// Where the last file was closed, its new name is durable before the old one is given again.
 		if there, err := s.exists(o.table(logKind).name); err == nil && !there {
@@ -66,7 +66,7 @@ func (s *Store) carryLog(o *object, pending []change) error {
 			}
 		}
 	}
-	return s.carryLines(o, logKind, b)
+	return s.flushLines(o, logKind, b)
 }
 
 // tidyLog closes log.tsv where it is full or, where logs are not kept for ever, old,
@@ -74,15 +74,15 @@ func (s *Store) carryLog(o *object, pending []change) error {
 // they hold, so that no replay writes a part of it again. The caller holds o.files.
 // It also trims a log that checkLog found oversized.
 func (s *Store) tidyLog(o *object) error {
-	at := o.look()
+	at := o.snapshot()
 	at.pending = nil
 	v, err := s.viewLog(o, at)
 	if err != nil || !v.onDisk {
 		return err
 	}
 	defer v.close()
-	l, size := o.log, v.end().at
-	_, oversized := s.carrier.oversized[o]
+	l, size := o.log, v.endPosition().at
+	_, oversized := s.flusher.oversized[o]
 	if v.active != (logfile.Name{}) && (oversized || size >= s.logSize || s.tooOld(v.active.Time, s.logRetention/8)) {
 		if err := s.fs.Rename(o.table(logKind).name, o.closedPath(v.active)); err != nil {
 			return err
@@ -182,12 +182,12 @@ const (
 
 // tidyLogs tidies the logs of the objects that a checkpoint has covered, and some of the others.
 func (s *Store) tidyLogs(covered []*object) error {
-	defer clear(s.carrier.oversized) // after a failure, the next write to the log tries again
+	defer clear(s.flusher.oversized) // after a failure, the next write to the log tries again
 	written := len(covered)
 	if ids := s.objects.list(); s.logRetention > 0 {
 		for range min(len(ids), len(ids)/sweepShare+sweepLeast) {
-			s.carrier.swept = (s.carrier.swept + 1) % len(ids)
-			covered = append(covered, s.objects.get(ids[s.carrier.swept]))
+			s.flusher.swept = (s.flusher.swept + 1) % len(ids)
+			covered = append(covered, s.objects.get(ids[s.flusher.swept]))
 		}
 	}
 	var failed []error

@@ -33,7 +33,7 @@ func logged(t testing.TB, s *Store, name id.Object, n uint64, seconds int64, siz
 	return *e
 }
 
-// small opens the folder with small log files and a carrier that the test drives.
+// small opens the folder with small log files and a flusher that the test drives.
 func (f *folder) small(size int64, with ...func(*Store)) *Store {
 	f.t.Helper()
 	return openStore(f.t, f.config, append([]func(*Store){func(s *Store) {
@@ -119,7 +119,7 @@ func TestLogFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	if left := f.logDir("a", "*"); len(left) != 1 {
-		t.Errorf("a new life begins with %v, want log.tsv", left)
+		t.Errorf("a new incarnation begins with %v, want log.tsv", left)
 	}
 	wantCount(t, s, "a", 121)
 }
@@ -190,7 +190,7 @@ func TestCursorsAcrossClosing(t *testing.T) {
 // removed and wiped.
 func TestReadersWhileFilesClose(t *testing.T) {
 	f := newFolder(t)
-	s := openStore(t, f.config, func(s *Store) { s.logSize, s.segmentSize, s.carryDelay = 600, 4<<10, 0 })
+	s := openStore(t, f.config, func(s *Store) { s.logSize, s.segmentSize, s.flushDelay = 600, 4<<10, 0 })
 	stop := make(chan struct{})
 	var readers sync.WaitGroup
 	for _, oldest := range []bool{true, false} {
@@ -203,7 +203,7 @@ func TestReadersWhileFilesClose(t *testing.T) {
 				}
 				q := storage.LogsQuery{Object: "a", Limit: 20, Oldest: oldest, Since: time.Unix(50, 0)}
 				all, err := walk(s, q)
-				if err != nil && !errs.Is(err, errs.Invalid) { // the cursor is of the life before
+				if err != nil && !errs.Is(err, errs.Invalid) { // the cursor is of the incarnation before
 					t.Errorf("Logs: %v", err)
 					return
 				}
@@ -219,11 +219,11 @@ func TestReadersWhileFilesClose(t *testing.T) {
 	}
 	commits := testenv.Size(100, 400)
 	n := uint64(0)
-	for life := range uint64(3) {
+	for incarnation := range uint64(3) {
 		for range commits {
 			n++
 			c := counting("a", n)
-			c.Incarnation, c.Entries[0].Time = life+1, time.Unix(int64(n), 0)
+			c.Incarnation, c.Entries[0].Time = incarnation+1, time.Unix(int64(n), 0)
 			if err := s.Commit(t.Context(), []storage.Commit{c})[0]; err != nil {
 				t.Fatal(err)
 			}
@@ -265,8 +265,8 @@ func TestClosedFileUnusable(t *testing.T) {
 	}
 }
 
-// TestViewOfAnOlderLife opens a closed file whose name the next life has used again.
-func TestViewOfAnOlderLife(t *testing.T) {
+// TestViewOfAnOlderIncarnation opens a closed file whose name the next incarnation has used again.
+func TestViewOfAnOlderIncarnation(t *testing.T) {
 	f := newFolder(t)
 	s := f.small(300)
 	count(t, s, "a", 1, 10)
@@ -274,7 +274,7 @@ func TestViewOfAnOlderLife(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := s.objects.get("a")
-	v, err := s.viewLog(o, o.look())
+	v, err := s.viewLog(o, o.snapshot())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -293,7 +293,7 @@ func TestViewOfAnOlderLife(t *testing.T) {
 		t.Fatalf("the test wants a file of that name: %v", err)
 	}
 	if _, err := v.open(0); !errors.Is(err, errGone) {
-		t.Errorf("a file of the next life was opened: %v", err)
+		t.Errorf("a file of the next incarnation was opened: %v", err)
 	}
 }
 

@@ -49,7 +49,7 @@ func (s *Store) checkLogs() {
 // checkLog schedules a checkpoint that trims the log if it is oversized.
 // activeSize is the size of log.tsv. The caller holds o.files.
 func (s *Store) checkLog(o *object, activeSize int64) {
-	if !o.look().onDisk {
+	if !o.snapshot().onDisk {
 		return
 	}
 	size, err := s.closedLogSize(o)
@@ -58,7 +58,7 @@ func (s *Store) checkLog(o *object, activeSize int64) {
 		return
 	}
 	if size+activeSize > s.maxLogSize || len(o.log.stale) > 0 {
-		s.carrier.oversized[o] = struct{}{}
+		s.flusher.oversized[o] = struct{}{}
 	}
 }
 

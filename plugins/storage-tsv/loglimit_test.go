@@ -16,7 +16,7 @@ import (
 
 const testLogLimit = 8000
 
-// limitedLog is the log of object "a" in a store with a manual carrier.
+// limitedLog is the log of object "a" in a store with a manual flusher.
 type limitedLog struct {
 	*Store
 	t   *testing.T
@@ -35,7 +35,7 @@ func (l *limitedLog) add(count int) {
 	}
 }
 
-func (l *limitedLog) carry(checkpoint bool) {
+func (l *limitedLog) flush(checkpoint bool) {
 	l.t.Helper()
 	if err := l.round(checkpoint); err != nil {
 		l.t.Fatal(err)
@@ -73,7 +73,7 @@ func TestLogLimit(t *testing.T) {
 	other := logged(t, l.Store, "b", 1, 1000, 50)
 	for i, burst := range []int{500, 1, 1, 5, 10, 10, 3, 40, 200, 7, 7, 7, 7, 7, 7, 7, 7, 7} {
 		l.add(burst)
-		l.carry(i%3 == 2)
+		l.flush(i%3 == 2)
 		l.wantTrimmed()
 	}
 	wantLog(t, l.Store, "b", []storage.Entry{other})
@@ -82,7 +82,7 @@ func TestLogLimit(t *testing.T) {
 	if err := l.Commit(t.Context(), []storage.Commit{deletion})[0]; err != nil {
 		t.Fatal(err)
 	}
-	l.carry(true)
+	l.flush(true)
 	if names, err := l.fs.ReadDir("logs/a"); vfs.UnlessMissing(err) != nil || len(names) > 0 {
 		t.Errorf("files of a deleted log: %v, %v", names, err)
 	}
@@ -97,16 +97,16 @@ func TestLogLimitLowered(t *testing.T) {
 	}
 	l := openLimited(f, t, testLogLimit)
 	l.all = before.all
-	l.carry(false)
+	l.flush(false)
 	l.wantTrimmed()
 }
 
 func TestEntryAboveLogLimit(t *testing.T) {
 	l := openLimited(newFolder(t), t, testLogLimit)
 	logged(t, l.Store, "a", 1, 1000, 2*testLogLimit)
-	l.carry(false)
+	l.flush(false)
 	next := logged(t, l.Store, "a", 2, 1000, 50)
-	l.carry(false)
+	l.flush(false)
 	wantLog(t, l.Store, "a", []storage.Entry{next})
 }
 
@@ -130,7 +130,7 @@ func TestCursorsSurviveTrimming(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		l.carry(false)
+		l.flush(false)
 		removed := len(l.all) - len(l.read(""))
 		for cursor, before := range cursors {
 			want := append([]storage.Entry(nil), l.all[max(before, removed):]...)
@@ -146,7 +146,7 @@ func TestCursorsSurviveTrimming(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.add(200)
-	l.carry(false)
+	l.flush(false)
 	older, err := walk(l.Store, storage.LogsQuery{Object: "a", Limit: 5, Cursor: page.Next})
 	if err != nil || len(older) > 0 {
 		t.Errorf("paging back into removed entries returned %d entries, %v", len(older), err)
@@ -158,7 +158,7 @@ func TestExportWhileTrimming(t *testing.T) {
 	source := openLimited(newFolder(t), t, 4*testLogLimit)
 	for range 30 {
 		source.add(10)
-		source.carry(true)
+		source.flush(true)
 	}
 	want := source.read("")
 	export, err := source.Export(t.Context(), "a")
@@ -167,7 +167,7 @@ func TestExportWhileTrimming(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = export.Close() })
 	source.add(500)
-	source.carry(false)
+	source.flush(false)
 	archive, err := io.ReadAll(export)
 	if err != nil {
 		t.Fatal(err)
@@ -179,7 +179,7 @@ func TestExportWhileTrimming(t *testing.T) {
 	}
 	target.all = want
 	diff(t, "imported log", target.read(""), want)
-	target.carry(false)
+	target.flush(false)
 	target.wantTrimmed()
 }
 

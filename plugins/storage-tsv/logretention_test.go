@@ -97,7 +97,7 @@ func TestLogRetention(t *testing.T) {
 	}
 }
 
-// TestSweepByItself waits for the carrier's own sweep at the start.
+// TestSweepByItself waits for the flusher's own sweep at the start.
 func TestSweepByItself(t *testing.T) {
 	f := newFolder(t)
 	s := f.small(1 << 20)

@@ -41,7 +41,7 @@ const maxTries = 8
 
 func (s *Store) logsPage(o *object, q storage.LogsQuery) (storage.LogsPage, error) {
 	o.files.Lock()
-	v, err := s.viewLog(o, o.look())
+	v, err := s.viewLog(o, o.snapshot())
 	o.files.Unlock()
 	if err != nil {
 		return storage.LogsPage{}, err
@@ -85,7 +85,7 @@ func (p *pager) run() (storage.LogsPage, error) {
 // bounds gives the range of the page: that of the times, from the cursor on. A time
 // is looked for only where the cursor does not lie behind it.
 func (p *pager) bounds() (from, to place, err error) {
-	to = p.v.end()
+	to = p.v.endPosition()
 	if p.q.Cursor != "" {
 		at, err := p.cursor()
 		if err != nil {
@@ -137,7 +137,7 @@ func (p *pager) piece(from, to place) error {
 	if p.lines = record.ReadBackward(f.r, start, end); p.q.Oldest {
 		p.lines = record.ReadForward(f.r, start, end)
 	}
-	return p.v.s.eachLine(logTable(f.path), f.r, p, p.take)
+	return p.v.s.eachLine(logTable(f.path), f.r, p, p.add)
 }
 
 // Next implements record.Reader. A full page ends before a line that is there.
@@ -230,8 +230,8 @@ func (p *pager) full() bool {
 		n > 0 && n%256 == 0 && time.Since(p.began) > l.time
 }
 
-// take adds a line's entry to the page if it is asked for.
-func (p *pager) take(r row) (ok bool, err error) {
+// add appends the row's entry to the page if it matches the query.
+func (p *pager) add(r row) (ok bool, err error) {
 	p.page.Scanned++
 	if r.how == text.Whole && !p.filter.TakesLevel(storage.Level(r.cols[2])) {
 		return true, nil

@@ -134,10 +134,10 @@ func TestLogReadsLittle(t *testing.T) {
 			return c, err
 		}
 	})
-	spent := func(what string, most int) {
+	spent := func(what string, limit int) {
 		t.Helper()
-		if c.bytes > most {
-			t.Errorf("%s: %d bytes read, want at most %d", what, c.bytes, most)
+		if c.bytes > limit {
+			t.Errorf("%s: %d bytes read, want at most %d", what, c.bytes, limit)
 		}
 		c.bytes = 0
 	}
@@ -157,7 +157,7 @@ func TestLogReadsLittle(t *testing.T) {
 		}
 	}
 	spent("appends", 5*8)
-	for k, most := range map[int]int{20: 6 * record.BlockSize, 70: 6 * record.BlockSize, 120: 2*330_000 + 3*record.BlockSize} {
+	for k, limit := range map[int]int{20: 6 * record.BlockSize, 70: 6 * record.BlockSize, 120: 2*330_000 + 3*record.BlockSize} {
 		for _, oldest := range []bool{true, false} {
 			q := storage.LogsQuery{Object: "a", Since: want[k].Time, Until: want[k].Time.Add(9 * time.Second), Limit: 2, Oldest: oldest}
 			for range 2 {
@@ -166,7 +166,7 @@ func TestLogReadsLittle(t *testing.T) {
 					t.Fatalf("%+v, %v", p, err)
 				}
 			}
-			spent("two ends and a page", most)
+			spent("two ends and a page", limit)
 		}
 	}
 	if c.lists != 1 {

@@ -16,7 +16,7 @@ import (
 )
 
 // A log is read as if it were one list of lines: those of the closed files, of
-// log.tsv, and behind these the very lines that the carrier is going to append.
+// log.tsv, and behind these the very lines that the flusher is going to append.
 // So an entry has its place before it is on disk: an offset in the file that is
 // being written, which counts on in the next one where that file is closed
 // before the entry's turn. A cursor is a direction, "n" or "o", the incarnation,
@@ -180,7 +180,7 @@ func (v *logView) done(i int) {
 // last is the number of log.tsv.
 func (v *logView) last() int { return len(v.closed) }
 
-func (v *logView) end() place { return place{v.last(), v.files[v.last()].size} }
+func (v *logView) endPosition() place { return place{v.last(), v.files[v.last()].size} }
 
 func (v *logView) name(i int) logfile.Name {
 	if i < len(v.closed) {
@@ -200,7 +200,7 @@ func (v *logView) find(n logfile.Name) (i int, there bool) {
 var errGone = errors.New("the files of the object have changed since the read began")
 
 // open opens a file of the view. A file of that name could also be one of the
-// object's next life: while the lock is held and that has not begun, it is not.
+// object's next incarnation: while the lock is held and that has not begun, it is not.
 func (v *logView) open(i int) (*logFile, error) {
 	if f := v.files[i]; f != nil {
 		return f, nil
@@ -229,10 +229,10 @@ func (v *logView) open(i int) (*logFile, error) {
 	return v.files[i], nil
 }
 
-// current reports whether the files hold the life that the view is of. The
+// current reports whether the files hold the incarnation that the view is of. The
 // caller holds o.files.
 func (v *logView) current() bool {
-	now := v.o.look()
+	now := v.o.snapshot()
 	return now.onDisk && now.Incarnation == v.Incarnation
 }
 

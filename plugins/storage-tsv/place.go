@@ -12,11 +12,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// awaitCarrier waits until the files of a deleted object are gone, and nothing of it is on its way. No commit of it comes meanwhile.
-func (in *importer) awaitCarrier() error {
+// awaitFlusher waits until the files of a deleted object are gone, and nothing of it is on its way. No commit of it comes meanwhile.
+func (in *importer) awaitFlusher() error {
 	s := in.s
-	for in.before != nil && in.before.look().all > 0 {
-		if failed := s.trouble[carrierPart].Load(); failed != nil {
+	for in.before != nil && in.before.snapshot().all > 0 {
+		if failed := s.trouble[flusherPart].Load(); failed != nil {
 			return *failed
 		}
 		signal(s.dirt.urgent)
@@ -57,19 +57,19 @@ func (in *importer) commit() error {
 		return err
 	}
 	in.made = true
-	s.carrier.rows++
+	s.flusher.rows++
 	err := vfs.SyncFile(s.fs, objectsFile)
 	if err == nil {
 		err = s.placeImport(in.name)
 	}
 	if err != nil {
-		s.end(err)
+		s.failStop(err)
 		return errs.Wrap(errs.Unknown, "storage.Import", err, "%s; object %q may be there after the next start.", vfs.Says(err), in.name)
 	}
 	s.journalMu.Lock()
 	defer s.journalMu.Unlock()
 	o.mu.Lock()
-	o.tip, o.held, o.own, o.carried, o.log = in.tip, in.tip.Incarnation, max(in.own, o.own), in.tip, nil
+	o.tip, o.held, o.own, o.flushed, o.log = in.tip, in.tip.Incarnation, max(in.own, o.own), in.tip, nil
 	o.mu.Unlock()
 	if in.before == nil {
 		s.objects.add(o)
@@ -80,7 +80,7 @@ func (in *importer) commit() error {
 	return nil
 }
 
-// clear removes the folders of a deleted object, which are empty, and moves aside what else stands where those of the import
+// clear removes the folders of a deleted object, which are empty, and quarantines what else stands where those of the import
 // belong: it is no object's. Uploads that lie there are forgotten, the whole ones and the others.
 func (in *importer) clear() error {
 	s := in.s
@@ -96,11 +96,11 @@ func (in *importer) clear() error {
 			}
 			continue
 		}
-		to, err := s.renameAside(dir, k.folder()+"-"+string(in.name))
+		to, err := s.moveToQuarantine(dir, k.folder()+"-"+string(in.name))
 		if err != nil {
 			return err
 		}
-		s.log.Warn("a folder of no object is in the way of an import; it was moved aside", "folder", dir, "moved_to", to)
+		s.log.Warn("a folder of no object is in the way of an import; it was quarantined", "folder", dir, "moved_to", to)
 		s.damage.unsynced.Store(true)
 	}
 	s.uploads.drop(in.name)

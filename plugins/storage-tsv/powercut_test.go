@@ -67,11 +67,11 @@ func wantCrash(t testing.TB, m *memFS) {
 // put gives a file other bytes, durably.
 func (n *node) put(data []byte) { n.data, n.durable = data, data }
 
-// TestMovedAsideIsDurable: a file that was moved to damaged/ is there when its
+// TestQuarantineIsDurable: a file that was moved to damaged/ is there when its
 // loss in its own folder is durable.
-func TestMovedAsideIsDurable(t *testing.T) { movedAsideIsDurable(t) }
+func TestQuarantineIsDurable(t *testing.T) { quarantineIsDurable(t) }
 
-func movedAsideIsDurable(t testing.TB) {
+func quarantineIsDurable(t testing.TB) {
 	var ended error
 	m := newMemFS()
 	s := memStore(t, m, &ended)
@@ -93,34 +93,34 @@ func movedAsideIsDurable(t testing.TB) {
 	}
 	m = m.after(lost, nil)
 	if n := m.find("damaged/state-a-1"); n == nil || !bytes.Contains(n.data, []byte("\nk2\t")) {
-		t.Errorf("what was moved aside is lost: %v", m.root.list())
+		t.Errorf("what was quarantined is lost: %v", m.root.list())
 	}
 }
 
-// TestRowsWrittenAnewAreDurable: the rows that a checkpoint writes anew are there
+// TestRewrittenRowsAreDurable: the rows that a checkpoint rewrites are there
 // once the journal is gone.
-func TestRowsWrittenAnewAreDurable(t *testing.T) { rowsWrittenAnewAreDurable(t) }
+func TestRewrittenRowsAreDurable(t *testing.T) { rewrittenRowsAreDurable(t) }
 
-func rowsWrittenAnewAreDurable(t testing.TB) {
+func rewrittenRowsAreDurable(t testing.TB) {
 	var ended error
 	m := newMemFS()
 	s := memStore(t, m, &ended)
 	count(t, s, "a", 1, 2)
-	s.carrier.rows = 5000 // so that they are written anew
+	s.flusher.rows = 5000 // so that they are rewritten
 	if err := s.round(true); err != nil {
 		t.Fatal(err)
 	}
-	if s.carrier.rows != 1 {
-		t.Fatalf("%d rows: they were not written anew", s.carrier.rows)
+	if s.flusher.rows != 1 {
+		t.Fatalf("%d rows: they were not rewritten", s.flusher.rows)
 	}
 	mixtures(m, func(m *memFS) { wantCount(t, memStore(t, m, &ended), "a", 1, 2) })
 }
 
-// TestIndexWrittenAnewIsWhole: an index that takes the place of a longer one has
+// TestRewrittenIndexIsWhole: an index that takes the place of a longer one has
 // its bytes when it has its name.
-func TestIndexWrittenAnewIsWhole(t *testing.T) { indexWrittenAnewIsWhole(t) }
+func TestRewrittenIndexIsWhole(t *testing.T) { rewrittenIndexIsWhole(t) }
 
-func indexWrittenAnewIsWhole(t testing.TB) {
+func rewrittenIndexIsWhole(t testing.TB) {
 	var ended error
 	m := newMemFS()
 	s := memStore(t, m, &ended)
@@ -135,7 +135,7 @@ func indexWrittenAnewIsWhole(t testing.TB) {
 		}
 	}
 	if bytes.Count(m.find("files/a/index.tsv").data, []byte("\n")) > 302 {
-		t.Fatal("the index was not written anew")
+		t.Fatal("the index was not rewritten")
 	}
 	for seed := range uint64(10) {
 		m := m.after(mixed, rand.New(rand.NewPCG(seed, 0)))
@@ -202,7 +202,7 @@ func copiesAreDurable(t testing.TB) {
 	})
 }
 
-// TestFolderInTheWayIsKept: what an import moves aside is there after it.
+// TestFolderInTheWayIsKept: what an import quarantines is there after it.
 func TestFolderInTheWayIsKept(t *testing.T) { folderInTheWayIsKept(t) }
 
 func folderInTheWayIsKept(t testing.TB) {
@@ -408,7 +408,7 @@ func closedLogIsNotLost(t testing.TB) {
 }
 
 // TestJournalIsSyncedRegularly: in the mode interval a commit becomes durable also
-// while the carrier, which syncs the journal when it begins a round, is held up.
+// while the flusher, which syncs the journal when it begins a round, is held up.
 func TestJournalIsSyncedRegularly(t *testing.T) {
 	m := newMemFS()
 	s := openStore(t, plugin.Config{Station: here, DataDir: "/data", Options: map[string]string{"fsync": string(fsyncInterval)}}, func(s *Store) {
@@ -419,7 +419,7 @@ func TestJournalIsSyncedRegularly(t *testing.T) {
 		defer s.journalMu.Unlock()
 		return s.journal.Durable == s.journal.Used
 	}
-	for n := range uint64(2) { // the first sync may be the carrier's
+	for n := range uint64(2) { // the first sync may be the flusher's
 		count(t, s, "a", n+1, n+1)
 		if n == 0 {
 			o := s.objects.get("a")

@@ -38,7 +38,7 @@ func (s *Store) Objects(_ context.Context, q storage.ObjectsQuery) ([]storage.Ob
 		if !strings.HasPrefix(string(ids[i]), q.Prefix) {
 			break
 		}
-		list = append(list, s.objects.get(ids[i]).look().ObjectInfo)
+		list = append(list, s.objects.get(ids[i]).snapshot().ObjectInfo)
 	}
 	return list, nil
 }
@@ -68,7 +68,7 @@ func (s *Store) Sizes(ctx context.Context, names []id.Object) ([]int64, error) {
 func (s *Store) size(o *object) (size int64, err error) {
 	o.files.Lock()
 	defer o.files.Unlock()
-	for _, c := range o.look().pending {
+	for _, c := range o.snapshot().pending {
 		for i := range c.state {
 			size += int64(len(c.state[i].Key) + len(c.state[i].Value))
 		}
@@ -112,14 +112,14 @@ func reading[T any](s *Store, op string, name id.Object, invalid error, read fun
 	return answer, nil
 }
 
-// readError gives the error of a read that the disk failed its kind. A read that mends the
+// readError gives the error of a read that the disk failed its kind. A read that repairs the
 // end of a file syncs the copy of what it cuts off; where that fails the store ends.
 func (s *Store) readError(op string, o id.Object, err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok {
 		return e
 	}
 	if fe, ok := errors.AsType[vfs.SyncError](err); ok {
-		s.end(fe)
+		s.failStop(fe)
 	}
 	if errors.Is(err, errGone) {
 		return errs.Wrap(errs.Unavailable, op, err, "Object %q lost a part of its log, changed many files, or ended, while it was read. Try again.", o)
@@ -138,13 +138,13 @@ func (s *Store) Versions(_ context.Context, q storage.VersionsQuery) ([]storage.
 	})
 }
 
-// versionLines gives versions, newest first: those that are not carried over, with
+// versionLines gives versions, newest first: those that are not flushed, with
 // their text, which is not the caller's to change, then without it the lines of metadata.tsv from its end. A replay may have
 // written a number twice; numbers only fall on the way.
 func (s *Store) versionLines(o *object, before uint64, limit int) ([]storage.Version, error) {
-	o.files.Lock() // a round of the carrier is either before the view or after it
+	o.files.Lock() // a round of the flusher is either before the view or after it
 	defer o.files.Unlock()
-	v := o.look()
+	v := o.snapshot()
 	return s.versionsIn(o, &v, before, limit)
 }
 
@@ -181,7 +181,7 @@ func (s *Store) versionsIn(o *object, at *view, before uint64, limit int) (list 
 // Version implements storage.Storage.
 func (s *Store) Version(_ context.Context, name id.Object, number uint64) (storage.Version, error) {
 	return reading(s, "storage.Version", name, nil, func(o *object) (v storage.Version, err error) {
-		life := o.look().Incarnation
+		incarnation := o.snapshot().Incarnation
 		list, err := s.versionLines(o, number+1, 1)
 		if err != nil {
 			return v, err
@@ -192,7 +192,7 @@ func (s *Store) Version(_ context.Context, name id.Object, number uint64) (stora
 				v.Text = slices.Clone(v.Text)
 				return v, nil
 			}
-			if v.Text, err = s.versionText(o, life, &v); !errors.Is(err, errGone) {
+			if v.Text, err = s.versionText(o, incarnation, &v); !errors.Is(err, errGone) {
 				return v, err
 			}
 		}
@@ -200,16 +200,16 @@ func (s *Store) Version(_ context.Context, name id.Object, number uint64) (stora
 	})
 }
 
-// versionText reads the text of a version of one of the object's lives. Where it is
-// not that version's and the life has ended meanwhile, the error is errGone; else
+// versionText reads the text of a version of one of the object's incarnations. Where it is
+// not that version's and the incarnation has ended meanwhile, the error is errGone; else
 // the damage is reported, and the error is errs.Corrupt.
-func (s *Store) versionText(o *object, life uint64, v *storage.Version) ([]byte, error) {
+func (s *Store) versionText(o *object, incarnation uint64, v *storage.Version) ([]byte, error) {
 	name := versionPath(o, v.Number)
 	b, err := vfs.ReadAll(s.fs, name)
 	if err != nil || storage.Hash(b) == v.Hash {
 		return b, err
 	}
-	if o.look().Incarnation != life { // wiped between the two reads
+	if o.snapshot().Incarnation != incarnation { // wiped between the two reads
 		return nil, errGone
 	}
 	s.badContent(o, versionKind, name, "its hash is "+storage.Hash(b))
@@ -220,8 +220,8 @@ func (s *Store) versionText(o *object, life uint64, v *storage.Version) ([]byte,
 // wins, then the commits that are not there yet.
 func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.File, err error) {
 	return reading(s, "storage.Files", q.Object, storage.CheckLimit(q.Limit), func(o *object) ([]storage.File, error) {
-		o.files.Lock() // a round of the carrier is either before the view or after it
-		v := o.look()
+		o.files.Lock() // a round of the flusher is either before the view or after it
+		v := o.snapshot()
 		files, err := s.listFiles(o.table(fileKind), &v)
 		o.files.Unlock()
 		for _, g := range files {
@@ -286,7 +286,7 @@ func (s *Store) ReadUpload(_ context.Context, name id.Object, upload string) (u 
 		content := &reader{s: s, object: name, f: f, size: known.Size, want: known.Hash, corrupt: func(why string) error {
 			return errs.New(errs.Corrupt, "", "An upload of object %q is not what was stored: %s.", name, why)
 		}}
-		r, err = content.begin()
+		r, err = content.checkSize()
 		return known.Upload, err
 	})
 	return u, r, err
@@ -295,9 +295,9 @@ func (s *Store) ReadUpload(_ context.Context, name id.Object, upload string) (u 
 // openFile gives what is known of a file, without a hash where there is none, and
 // its bytes as they are at this moment, nil where they are missing.
 func (s *Store) openFile(o *object, name string) (g storage.File, c vfs.File, err error) {
-	o.files.Lock() // a round of the carrier is either before this or after it
+	o.files.Lock() // a round of the flusher is either before this or after it
 	defer o.files.Unlock()
-	v := o.look()
+	v := o.snapshot()
 	newest, _ := newestFiles(v.pending)
 	if i := slices.IndexFunc(newest, func(f *storage.FileChange) bool { return f.Name == name }); i >= 0 {
 		if g = newest[i].File; !g.Deleted {
@@ -358,12 +358,12 @@ func (s *Store) fileReader(o *object, g *storage.File, c vfs.File, from int64) (
 	if c == nil {
 		return nil, r.corrupt("its bytes are missing")
 	}
-	return r.begin()
+	return r.checkSize()
 }
 
-// begin looks at the size, so that not even a part of a file that was cut is taken
-// for one. Where it gives an error the reader is closed.
-func (r *reader) begin() (io.ReadCloser, error) {
+// checkSize verifies the file's size before any bytes are read, so that a truncated file is never served.
+// It closes the reader on error.
+func (r *reader) checkSize() (io.ReadCloser, error) {
 	size, err := r.f.Size()
 	switch {
 	case err != nil:

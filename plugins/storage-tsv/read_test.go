@@ -24,7 +24,7 @@ func TestVersionWhileItIsCommitted(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := s.objects.get("a")
-	o.files.Lock() // as the carrier does
+	o.files.Lock() // as the flusher does
 	type answer struct {
 		v   storage.Version
 		err error

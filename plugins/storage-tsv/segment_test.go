@@ -77,9 +77,9 @@ func TestLostSectors(t *testing.T) {
 	}
 }
 
-// TestNothingCarriedBeforeItsSync holds a store in the modes whose commits are
+// TestNothingFlushedBeforeItsSync holds a store in the modes whose commits are
 // not synced: no file of an object is written before the journal's fsync.
-func TestNothingCarriedBeforeItsSync(t *testing.T) {
+func TestNothingFlushedBeforeItsSync(t *testing.T) {
 	for _, mode := range []fsyncMode{fsyncInterval, fsyncNever} {
 		m := newMemFS()
 		h := newHistory()
@@ -114,11 +114,11 @@ func TestNothingCarriedBeforeItsSync(t *testing.T) {
 			t.Fatal(list, err)
 		}
 		commitTo(t, s, 1, 4)
-		if err := s.carryObject(list[0].object, list[0].view); err != nil {
+		if err := s.flushObject(list[0].object, list[0].view); err != nil {
 			t.Fatal(err)
 		}
-		if o := list[0].object; o.carried.Sequence != 3 || len(o.pending) != 1 || !o.queued {
-			t.Errorf("%s: carried up to %d with %d pending, want 3 and 1", mode, o.carried.Sequence, len(o.pending))
+		if o := list[0].object; o.flushed.Sequence != 3 || len(o.pending) != 1 || !o.queued {
+			t.Errorf("%s: flushed up to %d with %d pending, want 3 and 1", mode, o.flushed.Sequence, len(o.pending))
 		}
 	}
 }
@@ -197,7 +197,7 @@ func failAt(t *testing.T, cause syscall.Errno, persistent bool, at int) bool {
 	})
 	ops := 0
 	m.fail = func(_, name string) error {
-		// A bad sector of an object's own file costs that file: see aside_test.go.
+		// A bad sector of an object's own file costs that file: see quarantine_test.go.
 		if cause == syscall.EIO && !strings.HasPrefix(name, "journal") && name != objectsFile {
 			return nil
 		}

@@ -102,7 +102,7 @@ func (p *specimen) rich(t *testing.T, s *Store, name id.Object, n uint64, keys .
 // newSpecimen makes a folder with something in every kind of file: objects a, b
 // and c checkpointed, a with state in three files, a log of three files and its
 // indexes; and in the journal commits that are not checkpointed: of a and b in two
-// segments, pending or carried over as well, or a single batch.
+// segments, pending or flushed as well, or a single batch.
 func newSpecimen(t *testing.T, journal string) *specimen {
 	t.Helper()
 	p := &specimen{fs: newMemFS(), texts: map[string]string{}, all: facts{}, older: map[string][]string{}}
@@ -121,7 +121,7 @@ func newSpecimen(t *testing.T, journal string) *specimen {
 	p.add(t, s, p.rich(t, s, "a", 3, "k3", "n1"), p.rich(t, s, "b", 2, "k2"), p.rich(t, s, "c", 2, "k2"))
 	p.add(t, s, p.rich(t, s, "a", 4, "n2"))
 	round(levelSizes{recent: 1 << 20, middle: 1 << 20})
-	if err := s.keepAside("state/a/state.tsv", strings.NewReader("123456\nan older damage"), 7, []byte("an older damage"), "for the test"); err != nil {
+	if err := s.quarantineBytes("state/a/state.tsv", strings.NewReader("123456\nan older damage"), 7, []byte("an older damage"), "for the test"); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(t.Context()); err != nil {
@@ -140,8 +140,8 @@ func newSpecimen(t *testing.T, journal string) *specimen {
 			t.Fatal("the journal has no sealed segment, or no active one")
 		}
 	}
-	if journal == "carried" {
-		if err := s.carryAll(); err != nil {
+	if journal == "flushed" {
+		if err := s.flushAll(); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -57,18 +57,17 @@ func (s *Store) readJournal() error {
 
 // Damage implements journal.Reader.
 func (r *replay) Damage(name string, segment []byte, at int64, part []byte, why string) error {
-	err := r.s.keepAside(name, bytes.NewReader(segment), at, part, why)
+	err := r.s.quarantineBytes(name, bytes.NewReader(segment), at, part, why)
 	if err == nil {
 		return nil
 	}
 	return errs.Wrap(errs.Unavailable, "storage.Configure", err,
-		"%s: a damaged line of %s in the data folder %s could not be copied to damaged/lines.tsv, and nothing is left out without a copy; make room there or mend that file, and start again.",
+		"%s: a damaged line of %s in the data folder %s could not be copied to damaged/lines.tsv, and nothing is left out without a copy; make room there or repair that file, and start again.",
 		vfs.Says(err), name, r.s.dir)
 }
 
-// Take makes a commit pending that the files are not known to hold. After
-// damage sequences may have a gap: what is left is taken.
-func (r *replay) Take(c *storage.Commit) error {
+// Apply makes a commit pending unless the files are known to hold it. It accepts gaps in the sequence, which damage can cause.
+func (r *replay) Apply(c *storage.Commit) error {
 	s := r.s
 	if err := storage.CheckCommit(c); err != nil {
 		return err
@@ -95,7 +94,7 @@ func (r *replay) Take(c *storage.Commit) error {
 		s.log.Warn("commits of an object are missing in the journal", "object", c.Object, "from", o.tip.Sequence+1, "to", c.Sequence-1)
 	}
 	g := staged{tip: o.tip}
-	g.take(c, s.station, 0)
+	g.apply(c, s.station, 0)
 	o.tip = g.tip
 	o.pending = append(o.pending, g.changes...)
 	if !o.queued {
@@ -117,7 +116,7 @@ func (r *replay) Take(c *storage.Commit) error {
 	return nil
 }
 
-// settle brings what became pending in line with what the carrier of the
+// settle brings what became pending in line with what the flusher of the
 // process before had written already, so that nothing stands twice and nothing
 // older comes to stand above something newer.
 func (r *replay) settle() error {
@@ -145,16 +144,16 @@ func (r *replay) settle() error {
 // entryIDs are ids of entries as the first columns of their lines show them.
 type entryIDs map[string]bool
 
-// cutLog takes from the end of an object's log what the carrier had written of
+// cutLog takes from the end of an object's log what the flusher had written of
 // commits that are pending again, so that no entry stands twice: back to the
 // last valid line whose entry is not one of those, or that a person wrote.
-// Garbage that a power cut left there is set aside. Where lines of pending
+// Garbage that a power cut left there is quarantined. Where lines of pending
 // entries may stand before one that is kept, because a person wrote it or
 // because the journal lost it, they are taken from the pending ones instead. So
 // are those that stand in a closed file, where the object's row was lost.
 func (s *Store) cutLog(o *object, ids entryIDs, journalDamaged bool) error {
-	if !o.look().onDisk {
-		return nil // of an older incarnation: the carrier drops it
+	if !o.snapshot().onDisk {
+		return nil // of an older incarnation: the flusher drops it
 	}
 	name := o.table(logKind).name
 	if there, err := s.exists(name); err != nil {
@@ -183,7 +182,7 @@ func (s *Store) endOfKept(name string, f vfs.File, size int64, ids entryIDs) (cu
 	cut = size
 	t := logTable(name)
 	t.left = func(f io.ReaderAt, at int64, line []byte) error {
-		err := s.keepAside(name, f, at, line, "unreadable behind the last entry that was known to be durable")
+		err := s.quarantineBytes(name, f, at, line, "unreadable behind the last entry that was known to be durable")
 		if _, ok := errors.AsType[vfs.SyncError](err); ok {
 			return err
 		}
@@ -253,7 +252,7 @@ func (s *Store) dropKept(o *object, ids entryIDs) error {
 }
 
 // dropOlder removes from the pending changes those that the files hold
-// a later one of. The journal lost that one, the carrier had written it: putting
+// a later one of. The journal lost that one, the flusher had written it: putting
 // the older value above it would leave half of its commit.
 func (s *Store) dropOlder(o *object) error {
 	keys, files := map[string]hlc.Stamp{}, map[string]hlc.Stamp{}
@@ -264,7 +263,7 @@ func (s *Store) dropOlder(o *object) error {
 	err := s.readState(o, func(v *stateView) error {
 		return s.eachChange(v, false, func(c storage.StateChange) { hold(keys, c.Key, c.Stamp) })
 	})
-	v := o.look()
+	v := o.snapshot()
 	if v.onDisk { // nobody else is there yet
 		err = errors.Join(err, s.eachFile(o.table(fileKind), func(g storage.File) { hold(files, g.Name, g.Stamp) }))
 	}

@@ -54,7 +54,7 @@ func BenchmarkStart(b *testing.B) {
 	}
 }
 
-// leaveJournal commits to 64 objects without carrying anything over, ends the
+// leaveJournal commits to 64 objects without flushing, ends the
 // store as a kill does, and says how many commits its journal holds.
 func leaveJournal(b *testing.B, dir string) (commits int) {
 	b.Helper()

@@ -78,10 +78,10 @@ func (s *Store) stationValues() (values map[string]string, found bool, err error
 	return values, !errors.Is(err, fs.ErrNotExist), vfs.UnlessMissing(err)
 }
 
-// keeping gives a table of which what cannot be read is copied, since it is going to be written anew.
+// keeping gives a table of which what cannot be read is copied, since it is going to be rewritten.
 func (s *Store) keeping(t table) table {
 	t.left = func(f io.ReaderAt, at int64, line []byte) error {
-		return s.keepAside(t.name, f, at, line, "it cannot be read")
+		return s.quarantineBytes(t.name, f, at, line, "it cannot be read")
 	}
 	return t
 }
@@ -137,7 +137,7 @@ func (s *Store) readObjects() error {
 	err := s.eachRow(s.keeping(objectsTable), false, func(r row) (bool, error) {
 		t, ok := parseRow(r.cols)
 		if ok {
-			s.carrier.rows++
+			s.flusher.rows++
 			s.place(t)
 		}
 		return ok, nil
@@ -175,7 +175,7 @@ func (s *Store) place(t tip) *object {
 		o = &object{id: t.Object}
 		s.objects.add(o)
 	}
-	o.tip, o.carried, o.held = t, t, t.Incarnation
+	o.tip, o.flushed, o.held = t, t, t.Incarnation
 	s.observe(t.high)
 	return o
 }
@@ -196,7 +196,7 @@ func (s *Store) rescue() error {
 				continue
 			}
 			if k == fileKind {
-				if carried, err := s.exists(k.dir(name) + "/" + indexFile); !carried && (err == nil || ofFile(err)) {
+				if flushed, err := s.exists(k.dir(name) + "/" + indexFile); !flushed && (err == nil || ofFile(err)) {
 					continue // uploads alone: no commit
 				}
 			}
@@ -222,7 +222,7 @@ func (s *Store) rescueHead(o *object) error {
 	list, err := s.versionLines(o, 0, 1)
 	if err == nil && len(list) == 1 && list[0].Number > o.tip.Head {
 		o.tip.Head, o.tip.Hash = list[0].Number, list[0].Hash
-		o.carried = o.tip
+		o.flushed = o.tip
 	}
 	return err
 }

@@ -15,22 +15,22 @@ import (
 // TestContract holds unusual stores to the contract; TestConformanceThroughGRPC does one with the usual settings.
 func TestContract(t *testing.T) {
 	for name, open := range map[string]func(*testing.T) storage.Storage{
-		// A carrier that never rests, small segments, logs of many files, and merges all the time: reads meet
+		// A flusher that never rests, small segments, logs of many files, and merges all the time: reads meet
 		// rounds and checkpoints, and pages, cursors and times meet the ends of files.
 		"Eager": func(t *testing.T) storage.Storage {
 			return newStore(t, cheap, func(s *Store) {
-				s.segmentSize, s.logSize, s.levels, s.carryDelay = 4<<10, 300, levelSizes{recent: 300, middle: 500}, 0
+				s.segmentSize, s.logSize, s.levels, s.flushDelay = 4<<10, 300, levelSizes{recent: 300, middle: 500}, 0
 			})
 		},
 		// Reads come from the files alone, nothing being pending.
 		"FilesOnly": func(t *testing.T) storage.Storage {
-			return carried{newStore(t, cheap, func(s *Store) {
+			return flushed{newStore(t, cheap, func(s *Store) {
 				s.manual, s.logSize, s.levels = true, 1000, levelSizes{recent: 1 << 10, middle: 4 << 10}
 			})}
 		},
 		// Each store is killed, never closed: reads after opening come from a replay.
 		"Killed": func(t *testing.T) storage.Storage {
-			return mortal{newStore(t, cheap, func(s *Store) { s.segmentSize, s.logSize, s.carryDelay = 64<<10, 500, time.Millisecond })}
+			return mortal{newStore(t, cheap, func(s *Store) { s.segmentSize, s.logSize, s.flushDelay = 64<<10, 500, time.Millisecond })}
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -45,10 +45,10 @@ func TestContract(t *testing.T) {
 // cheap is for all but one of the variants: no fsync, and small segments to fill.
 func cheap(s *Store) { s.openFS, s.segmentSize = openUnsynced, smallSegment }
 
-// carried carries each batch over before it gives the results.
-type carried struct{ *Store }
+// flushed flushes each batch before it returns the results.
+type flushed struct{ *Store }
 
-func (s carried) Commit(ctx context.Context, c []storage.Commit) []error {
+func (s flushed) Commit(ctx context.Context, c []storage.Commit) []error {
 	r := s.Store.Commit(ctx, c)
 	if err := s.enter(); err == nil {
 		defer s.leave()
@@ -66,9 +66,9 @@ func (s mortal) Close(context.Context) error { return s.abandon() }
 
 // abandon releases what a dead process would, and writes nothing.
 func (s *Store) abandon() error {
-	s.stopCarrier()
-	s.life.Lock()
-	defer s.life.Unlock()
+	s.stopFlusher()
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
 	if !s.open {
 		return nil
 	}

@@ -31,9 +31,9 @@ import (
 const (
 	segmentSize     = 16 << 20              // bytes after which a journal segment is full
 	logSize         = 1 << 20               // bytes after which a file of a log is closed: a search by time reads one
-	maxSealed       = 4                     // full segments that may wait to be carried over
-	carryDelay      = 50 * time.Millisecond // between rounds of the carrier, at least, so that changes of a key gather
-	restShare       = 20                    // how many times as long as it worked the carrier rests, and most of carryDelay's that it rests
+	maxSealed       = 4                     // full segments that may wait to be flushed
+	flushDelay      = 50 * time.Millisecond // between rounds of the flusher, at least, so that changes of a key gather
+	restShare       = 20                    // how many times as long as it worked the flusher rests, and most of flushDelay's that it rests
 	retryDelay      = time.Second           // after a round that failed
 	checkpointEvery = time.Minute           // at most, between a change and the checkpoint that covers it
 	syncAllAbove    = 64                    // touched objects above which a checkpoint syncs the whole file system
@@ -52,18 +52,18 @@ type Store struct {
 	segmentSize  int64
 	logSize      int64
 	now          func() time.Time // tells what is too old
-	carryDelay   time.Duration
+	flushDelay   time.Duration
 	scan         scanLimits
 	levels       levelSizes
 	syncAllAbove int
-	uploadLife   time.Duration
-	manual       bool // no carrier of its own: the test calls round
+	uploadTTL    time.Duration
+	manual       bool // no flusher of its own: the test calls round
 
-	life    sync.RWMutex // held for reading during each call; for writing by Configure and Close
-	used    bool         // by Configure or Close
-	open    bool
-	trouble [allParts]atomic.Pointer[error]
-	dead    atomic.Bool // a write's outcome is unknown: nothing more is served
+	lifecycle sync.RWMutex // held for reading during each call; for writing by Configure and Close
+	used      bool         // by Configure or Close
+	open      bool
+	trouble   [allParts]atomic.Pointer[error]
+	dead      atomic.Bool // a write's outcome is unknown: nothing more is served
 
 	fs      vfs.FS
 	dir     string
@@ -80,10 +80,10 @@ type Store struct {
 
 	journal journal.Journal // guarded by journalMu
 	start   replay          // what the journal held
-	carrier carrier         // of the carrier's goroutine alone
-	dirt    dirt            // what the carrier has to do
+	flusher flusher         // of the flusher's goroutine alone
+	dirt    dirt            // what the flusher has to do
 	damage  damage
-	rowsMu  sync.Mutex // guards objects.tsv and carrier.rows; taken before journalMu
+	rowsMu  sync.Mutex // guards objects.tsv and flusher.rows; taken before journalMu
 
 	importing map[id.Object]bool // guarded by journalMu
 	bootFloor uint64             // boots up to this one are not given out; guarded by rowsMu
@@ -101,8 +101,8 @@ func New(log *slog.Logger, version string) *Store {
 	s := &Store{
 		log: log, version: version, journal: journal.Journal{Options: journal.Options{Syncs: plugin.NewDurations()}}, damage: damage{seen: map[string]map[int64]bool{}},
 		importing: map[id.Object]bool{}, uploads: uploads{byID: map[string]*uploadState{}, ready: map[id.Object]bool{}},
-		openFS: vfs.Open, segmentSize: segmentSize, carryDelay: carryDelay, syncAllAbove: syncAllAbove,
-		uploadLife: storage.UploadLife, logSize: logSize, now: time.Now,
+		openFS: vfs.Open, segmentSize: segmentSize, flushDelay: flushDelay, syncAllAbove: syncAllAbove,
+		uploadTTL: storage.UploadTTL, logSize: logSize, now: time.Now,
 		scan: scanLimits{lines: 100_000, bytes: 4 << 20, time: 250 * time.Millisecond}, levels: levelSizes{recentOver, middleOver},
 	}
 	s.fatal = func(err error) {
@@ -121,8 +121,8 @@ func (s *Store) Info() plugin.Info {
 // number durable. Errors: errs.Invalid for a folder of another station or of a
 // newer format, errs.Unavailable for one that is locked or cannot be used.
 func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
-	s.life.Lock()
-	defer s.life.Unlock()
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
 	if s.used {
 		return errs.New(errs.Invalid, "", "A store is configured once.")
 	}
@@ -147,7 +147,7 @@ func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 		return errs.Wrap(errs.Unavailable, "storage.Configure", err, "The data folder %s cannot be used.", s.dir)
 	}
 	s.open = true
-	s.startCarrier()
+	s.startFlusher()
 	return nil
 }
 
@@ -179,22 +179,21 @@ func (s *Store) makeFolders() error {
 
 // enter begins a call; leave ends it.
 func (s *Store) enter() error {
-	s.life.RLock()
+	s.lifecycle.RLock()
 	if s.open && !s.dead.Load() {
 		return nil
 	}
-	s.life.RUnlock()
+	s.lifecycle.RUnlock()
 	return errs.New(errs.Unavailable, "", "The storage is not open.")
 }
 
-func (s *Store) leave() { s.life.RUnlock() }
+func (s *Store) leave() { s.lifecycle.RUnlock() }
 
-// end is for a write whose outcome is unknown: fsync failed, or what was
-// half written cannot be taken back. Nothing is served after it.
-func (s *Store) end(err error) {
+// failStop stops the store after a write with an unknown outcome: an fsync failed, or a partial write could not be undone.
+func (s *Store) failStop(err error) {
 	s.dead.Store(true)
 	s.is(wholeStore, fmt.Errorf("The storage has ended: %w", err))
-	s.is(carrierPart, err) // no Commit waits for it any more
+	s.is(flusherPart, err) // no Commit waits for it any more
 	s.fatal(err)
 }
 
@@ -204,7 +203,7 @@ type part int
 const (
 	wholeStore  part = iota // it has ended, or is closed
 	journalPart             // the last batch could not be written
-	carrierPart             // the last round failed
+	flusherPart             // the last round failed
 	mergePart               // a merge failed, and was not made up for
 	allParts
 )
@@ -229,12 +228,12 @@ func (s *Store) Health(context.Context) plugin.Health {
 	return plugin.Health{OK: true}
 }
 
-// Close carries everything over, so that the next start has nothing to replay,
+// Close flushes everything, so that the next start has nothing to replay,
 // and releases the folder. Where that fails nothing is lost: the journal stays.
 func (s *Store) Close(context.Context) error {
-	s.stopCarrier() // first: a Commit that waits for room must not wait for ever
-	s.life.Lock()
-	defer s.life.Unlock()
+	s.stopFlusher() // first: a Commit that waits for room must not wait for ever
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
 	s.used = true
 	if !s.open {
 		return nil
@@ -309,7 +308,7 @@ func (d *directory) list() []id.Object {
 	return d.sorted
 }
 
-// fsyncMode says when the journal is synced. In every mode what is carried over
+// fsyncMode says when the journal is synced. In every mode what is flushed
 // into the objects' files stands, synced, in the journal first; a failed fsync
 // ends the store; and what a power cut takes are the last commits in the order in
 // which they were acknowledged, each whole.
@@ -318,15 +317,15 @@ type fsyncMode string
 const (
 	fsyncAlways   fsyncMode = "always"   // before a commit is acknowledged
 	fsyncInterval fsyncMode = "interval" // at most syncEvery later
-	fsyncNever    fsyncMode = "never"    // before a carry-over alone, once a minute
+	fsyncNever    fsyncMode = "never"    // before a flush alone, once a minute
 )
 
 // syncEvery is how old, in the mode interval, a commit is at most that a power
 // cut may take.
 const syncEvery = time.Second
 
-// unsyncedModes are those in which commits are not synced one by one: how long the carrier rests, which syncs
-// the journal before it carries over, and what a power cut may take.
+// unsyncedModes are those in which commits are not synced one by one: how long the flusher rests, which syncs
+// the journal before it flushes, and what a power cut may take.
 var unsyncedModes = map[fsyncMode]struct {
 	rest  time.Duration
 	takes string
@@ -395,7 +394,7 @@ func (s *Store) Figures(context.Context) []plugin.Figure {
 	return []plugin.Figure{
 		s.journal.Syncs.Figure("fsync_seconds", "How long the disk took to make a part of the journal durable."),
 		{Name: "journal_written_bytes_total", Help: "Bytes that were written to the journal.", Type: plugin.Counter, Samples: plugin.One(float64(s.journal.Written.Load()))},
-		{Name: "journal_segments", Help: "Files of the journal that are not carried over yet, the one that grows included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.journal.Files.Load()))},
+		{Name: "journal_segments", Help: "Files of the journal that are not flushed yet, the one that grows included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.journal.Files.Load()))},
 		{Name: "objects", Help: "Objects that the storage knows, deleted ones and modules included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.objects.len()))},
 	}
 }

@@ -51,13 +51,13 @@ func wantSealed(t *testing.T, m *memFS) {
 
 // TestEveryLineIsSealed: what the store writes never looks as if a person had.
 func TestEveryLineIsSealed(t *testing.T) {
-	p := newSpecimen(t, "carried")
+	p := newSpecimen(t, "flushed")
 	m := p.fs.after(killed, nil)
 	s := p.open(t, m, slog.DiscardHandler)
 	n := m.find("state/b/state.tsv") // which the merge below seals
 	n.data = append(n.data, "by hand\t1\t9.0.st-1\n"...)
 	s.levels = levelSizes{}
-	c := numbered("b", s.objects.get("b").look().Sequence+1)
+	c := numbered("b", s.objects.get("b").snapshot().Sequence+1)
 	c.Incarnation = 1
 	if err := errors.Join(s.Commit(t.Context(), []storage.Commit{c})[0], s.round(true)); err != nil {
 		t.Fatal(err)
@@ -77,9 +77,9 @@ func TestEveryLineIsSealed(t *testing.T) {
 	if !v.files[base].sorted {
 		t.Error("an imported file of state has no seal")
 	}
-	more := numbered("copy", s.objects.get("copy").look().Sequence+1)
+	more := numbered("copy", s.objects.get("copy").snapshot().Sequence+1)
 	more.Stamp.Time = 1 << 40
-	more.Version = version(s.objects.get("copy").look().Head+1, "return 1")
+	more.Version = version(s.objects.get("copy").snapshot().Head+1, "return 1")
 	more.State[0].Stamp, more.State[1].Stamp = more.Stamp, more.Stamp
 	if err := s.Commit(t.Context(), []storage.Commit{more})[0]; err != nil { // so that the journal is not empty
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func TestContentCutWhileRead(t *testing.T) {
 	}
 }
 
-// TestUploadLostBeforeItsTurn: the carry-over says what it could not place, also
+// TestUploadLostBeforeItsTurn: the flush says what it could not place, also
 // where nobody reads the file.
 func TestUploadLostBeforeItsTurn(t *testing.T) {
 	for how, damage := range map[string]func(string) error{

@@ -225,9 +225,9 @@ func syncWorkloads(t *testing.T) []workload {
 		{"TestPowerCutInMerge", powerCutInMerge},
 		{"TestNamesAreDurable", namesAreDurable},
 		{"TestPowerCutWithinAWipe", powerCutWithinAWipe},
-		{"TestMovedAsideIsDurable", movedAsideIsDurable},
-		{"TestRowsWrittenAnewAreDurable", rowsWrittenAnewAreDurable},
-		{"TestIndexWrittenAnewIsWhole", indexWrittenAnewIsWhole},
+		{"TestQuarantineIsDurable", quarantineIsDurable},
+		{"TestRewrittenRowsAreDurable", rewrittenRowsAreDurable},
+		{"TestRewrittenIndexIsWhole", rewrittenIndexIsWhole},
 		{"TestKeptUploadsAreDurable", keptUploadsAreDurable},
 		{"TestCopiesAreDurable", copiesAreDurable},
 		{"TestFolderInTheWayIsKept", folderInTheWayIsKept},
@@ -242,14 +242,14 @@ func syncWorkloads(t *testing.T) []workload {
 	}
 	from, archive := archived(t)
 	imports := crashes("TestImportCrashes", 400, func(i int) (uint64, fate, int) {
-		anew := uint64(i / 2 % 2)
+		replace := uint64(i / 2 % 2)
 		if i = i/4*2 + i%2; i < 20 {
-			return anew, [...]fate{lost, mixed}[i%2], 100 - i/2 // behind its end
+			return replace, [...]fate{lost, mixed}[i%2], 100 - i/2 // behind its end
 		}
-		return anew, [...]fate{lost, mixed}[i%2], i/2 - 9
-	}, func(t testing.TB, anew uint64, f fate, at int) {
+		return replace, [...]fate{lost, mixed}[i%2], i/2 - 9
+	}, func(t testing.TB, replace uint64, f fate, at int) {
 		var there, gone int
-		importCrash(t, from, archive, anew > 0, f, at, &there, &gone)
+		importCrash(t, from, archive, replace > 0, f, at, &there, &gone)
 	})
 	rnd := rand.New(rand.NewPCG(1, 1)) // the same points each time
 	everywhere := crashes("TestCrashEverywhere", 300, func(int) (uint64, fate, int) {

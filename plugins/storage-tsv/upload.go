@@ -29,7 +29,7 @@ const (
 	uploadPrefix = ".upload-"
 )
 
-// uploads is what WriteFile has put aside in this run and no commit has used.
+// uploads is what WriteFile has staged in this run and no commit has used.
 type uploads struct {
 	mu   sync.Mutex
 	last uint64                  // number of the last one
@@ -72,7 +72,7 @@ func (s *Store) WriteFile(ctx context.Context, name id.Object, r io.Reader) (sto
 		return storage.Upload{}, err
 	}
 	w := uploadWriter{s: s, uploadState: &uploadState{object: name}, hash: sha256.New()}
-	if err := w.held(w.begin); err != nil {
+	if err := w.held(w.create); err != nil {
 		return storage.Upload{}, err
 	}
 	defer w.f.Close()
@@ -94,7 +94,7 @@ func (s *Store) WriteFile(ctx context.Context, name id.Object, r io.Reader) (sto
 			break
 		}
 	}
-	if err := w.held(w.end); err != nil {
+	if err := w.held(w.finish); err != nil {
 		return storage.Upload{}, err
 	}
 	return w.Upload, nil
@@ -119,12 +119,12 @@ func (w *uploadWriter) held(step func() error) error {
 		return nil
 	}
 	if _, ok := errors.AsType[vfs.SyncError](err); ok {
-		w.s.end(err)
+		w.s.failStop(err)
 	}
 	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.giveUp()), "The file could not be written; nothing was stored.")
 }
 
-func (w *uploadWriter) begin() (err error) {
+func (w *uploadWriter) create() (err error) {
 	u := &w.s.uploads
 	u.mu.Lock()
 	u.last++
@@ -155,9 +155,9 @@ func (w *uploadWriter) write(b []byte) error {
 	return err
 }
 
-// end makes the upload durable, and known. A file whose fsync failed is removed,
+// finish makes the upload durable, and known. A file whose fsync failed is removed,
 // and nothing rests on it; an fsync of the folder is of other files' names too.
-func (w *uploadWriter) end() error {
+func (w *uploadWriter) finish() error {
 	if err := w.f.Sync(); err != nil {
 		return cmp.Or(errors.Unwrap(err), err) // no vfs.SyncError, which would end the store
 	}
@@ -233,7 +233,7 @@ func (s *Store) dropUploads(which func(*uploadState) bool) (failed error) {
 }
 
 func (s *Store) expired(u *uploadState) bool {
-	return !u.since.IsZero() && time.Since(u.since) >= s.uploadLife
+	return !u.since.IsZero() && time.Since(u.since) >= s.uploadTTL
 }
 
 // unused gives what is known of an upload that is whole and that no durable commit
@@ -303,7 +303,7 @@ func (s *Store) readyFiles(name id.Object) error {
 	}
 	for _, n := range left {
 		s.log.Info("an upload that no commit has named is removed", "file", dir+"/"+n)
-		if err := vfs.UnlessMissing(s.fs.Remove(dir + "/" + n)); err != nil { // missing: carried over meanwhile
+		if err := vfs.UnlessMissing(s.fs.Remove(dir + "/" + n)); err != nil { // missing: flushed meanwhile
 			return err
 		}
 	}

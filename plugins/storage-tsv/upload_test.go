@@ -106,7 +106,7 @@ func TestUploadsExpire(t *testing.T) {
 	if _, err := os.Stat(f.path("files/a/" + uploadPrefix + c.Files[0].Upload)); err != nil {
 		t.Fatalf("an upload was removed before its time: %v", err)
 	}
-	s.uploadLife = 0
+	s.uploadTTL = 0
 	if err := s.Commit(t.Context(), []storage.Commit{c})[0]; errs.From(err).CodeOf() != "no_upload" {
 		t.Errorf("Commit: %v", err)
 	}
@@ -172,8 +172,7 @@ func TestUploadOfADamagedCommit(t *testing.T) {
 	wantFiles(t, s, map[string]string{"f": "one"})
 }
 
-// TestLostCommitIsNotUndone: the journal loses a change of a file that is carried
-// over; the one before it does not come to stand above it.
+// TestLostCommitIsNotUndone: the journal loses a change of a file that is flushed; the one before it does not come to stand above it.
 func TestLostCommitIsNotUndone(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
@@ -222,7 +221,7 @@ func TestLostRowOfFilesAlone(t *testing.T) {
 // TestReadUploadHoldsNoCommitUp: a disk that hangs while an upload is opened holds up
 // nobody else, and an upload that is used meanwhile is read or is not there.
 func TestReadUploadHoldsNoCommitUp(t *testing.T) {
-	for _, carried := range []bool{false, true} {
+	for _, flushed := range []bool{false, true} {
 		f := &hangingFS{memFS: newMemFS(), opening: make(chan struct{}), goOn: make(chan struct{})}
 		s := openStore(t, plugin.Config{Station: here, DataDir: "/data"}, func(s *Store) {
 			s.openFS = func(string) (vfs.FS, error) { return f, nil }
@@ -255,16 +254,16 @@ func TestReadUploadHoldsNoCommitUp(t *testing.T) {
 		case <-time.After(time.Minute):
 			t.Fatal("a commit waits for the disk that a read waits for")
 		}
-		if carried {
+		if flushed {
 			if err := s.round(false); err != nil {
 				t.Fatal(err)
 			}
 		}
 		close(f.goOn)
 		switch got := <-read; {
-		case carried && errs.From(got.err).CodeOf() != "no_upload":
-			t.Errorf("an upload that was used and carried over meanwhile gives %q, %v", got.content, got.err)
-		case !carried && (got.err != nil || got.content != "content"):
+		case flushed && errs.From(got.err).CodeOf() != "no_upload":
+			t.Errorf("an upload that was used and flushed meanwhile gives %q, %v", got.content, got.err)
+		case !flushed && (got.err != nil || got.content != "content"):
 			t.Errorf("an upload that was used meanwhile gives %q, %v", got.content, got.err)
 		}
 		wantFiles(t, s, map[string]string{"f": "content"})

@@ -64,7 +64,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 		defer c.readingSince.Store(0)
 	}
 	c.mu.Lock()
-	err = c.reads.begin()
+	err = c.reads.startIO()
 	waits := c.waits
 	c.mu.Unlock()
 	if waits {
@@ -109,8 +109,8 @@ func (c *conn) lookUp() {
 	}
 }
 
-// look ends a rest that the look before has seen already. It reports whether one goes on.
-func (c *conn) look() bool {
+// wakeIfParked wakes a read that has been parked in rest since the previous scan. It reports whether a read is still parked.
+func (c *conn) wakeIfParked() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.seen {
@@ -135,8 +135,8 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.waits && c.of.ending.Load() {
-		if most := time.Now().Add(silentTime); t.IsZero() || t.After(most) {
-			t = most
+		if latest := time.Now().Add(silentTime); t.IsZero() || t.After(latest) {
+			t = latest
 		}
 	}
 	err := c.reads.until(t)
@@ -163,7 +163,7 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 	runtime.Gosched() // answers that came together leave together: a client with many connections wakes once
 	c.mu.Lock()
 	c.writes.due = time.Now().Add(allowance(len(b)))
-	err = c.writes.begin()
+	err = c.writes.startIO()
 	c.mu.Unlock()
 	for again, last := err == nil, false; again; {
 		var n int
@@ -201,8 +201,8 @@ func (d *deadline) until(t time.Time) error {
 	return nil
 }
 
-// begin goes before what is to end.
-func (d *deadline) begin() error {
+// startIO prepares the deadline for a read or write that is about to start.
+func (d *deadline) startIO() error {
 	d.busy = true
 	return d.hurry()
 }

@@ -89,7 +89,7 @@ func TestQueueAtTheEnd(t *testing.T) {
 		t.Cleanup(func() { _ = conn.Close() })
 	}
 	l := limitConns(ln, 2*n)
-	l.end()
+	l.stopAccepting()
 	l.last = time.Now().Add(time.Minute) // so that a slow machine has the time
 	taken := 0
 	for began := time.Now(); taken < n && time.Since(began) < time.Minute; {

@@ -49,12 +49,12 @@ type limited struct {
 
 	mu      sync.Mutex
 	clients map[netip.Addr]int // open connections by conn.client
-	last    time.Time          // when the last connection is taken; zero before end
+	last    time.Time          // when the last connection is taken; zero before stopAccepting
 	conns   map[*conn]struct{}
 }
 
 // Accept waits for a connection, then for a free slot. It closes the connections of clients that are at
-// their limit. After end it accepts those that are already queued, and then returns net.ErrClosed.
+// their limit. After stopAccepting it accepts those that are already queued, and then returns net.ErrClosed.
 func (l *limited) Accept() (net.Conn, error) {
 	for {
 		if l.ending.Load() && !l.hurry() {
@@ -162,13 +162,13 @@ func (l *limited) track(accepted net.Conn, client netip.Addr) *conn {
 	return c
 }
 
-// end stops taking connections. Those that wait for a request are closed if none
+// stopAccepting stops taking connections. Those that wait for a request are closed if none
 // begins within silentTime; the others end with their answers, which say so.
 //
 // http.Server.Shutdown closes idle connections whatever has just arrived on them,
 // also a request that its handler has begun with, and waits 5 s for connections
 // that never sent a byte, as browsers open some in advance.
-func (l *limited) end() {
+func (l *limited) stopAccepting() {
 	l.mu.Lock()
 	l.last = time.Now().Add(silentTime)
 	l.ending.Store(true) // before hasten: what a connection sets later keeps to it by itself
@@ -196,17 +196,17 @@ func (l *limited) hurry() bool {
 // rests. One timer serves them all.
 func (l *limited) lookLater() {
 	if !l.looks.Load() && l.looks.CompareAndSwap(false, true) {
-		time.AfterFunc(restTime, l.look)
+		time.AfterFunc(restTime, l.scanParked)
 	}
 }
 
-func (l *limited) look() {
+func (l *limited) scanParked() {
 	l.looks.Store(false) // first: whoever rests from now on begins another
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	rest := false
 	for c := range l.conns {
-		rest = c.look() || rest
+		rest = c.wakeIfParked() || rest
 	}
 	if rest {
 		l.lookLater()

@@ -135,7 +135,7 @@ func (t *Transport) Serve(ctx context.Context, ln net.Listener, station http.Han
 		return errs.Wrap(errs.Unavailable, "http.Serve", err, "The HTTP listener failed.")
 	case <-ctx.Done():
 	}
-	conns.end()
+	conns.stopAccepting()
 	t.log.Debug("the HTTP listener ended", "error", <-failed)
 	t.drain(conns)
 	_ = srv.Close()

@@ -45,7 +45,7 @@ func Tend(ctx context.Context) {
 			return
 		case <-ticks.C:
 		}
-		w.Look()
+		w.Check()
 	}
 }
 
@@ -56,11 +56,9 @@ type Watch struct {
 	total uint64 // bytes ever allocated, at the last look
 }
 
-// Look gives memory back if that is worth its collection now: the heap has
-// grown by 16 MiB and by half since the last time, and what was allocated since the
-// last look is less than a quarter of the growth, which therefore is not about
-// to be used again. Looks are some seconds apart.
-func (w *Watch) Look() {
+// Check returns memory to the system if the heap has grown by 16 MiB and by half since the last release, and the process has
+// allocated less than a quarter of that growth since the previous Check. Call it every few seconds.
+func (w *Watch) Check() {
 	if !w.due(read()) {
 		return
 	}

@@ -80,7 +80,7 @@ type Peer = transportrpc.Peer
 
 // NewPeer gives the Peer over a connection at whose other end ServePeer answers, and which it takes
 // for itself. Streams opens a further connection to the same station, for a body or an answer that
-// is large or goes on; the other station gives it to Streams.Take.
+// is large or goes on; the other station gives it to Streams.Accept.
 func NewPeer(link net.Conn, streams func(context.Context) (net.Conn, error)) *Peer {
 	return transportrpc.NewPeer(link, streams)
 }

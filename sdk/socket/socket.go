@@ -31,9 +31,9 @@ type Conn struct {
 
 var _ net.Conn = (*Conn)(nil)
 
-// most is how many bytes a write may have that is not announced. Copying more may take
+// maxDirect is how many bytes a write may have that is not announced. Copying more may take
 // long, and Go's collector cannot begin meanwhile.
-const most = 64 << 10
+const maxDirect = 64 << 10
 
 // New gives a Conn over a connection. One that is not package net's own, of TCP or a unix
 // stream, reads and writes itself.
@@ -75,7 +75,7 @@ func (c *Conn) Read(b []byte) (int, error) {
 
 // Write implements net.Conn.
 func (c *Conn) Write(b []byte) (int, error) {
-	if c.raw == nil || len(b) > most {
+	if c.raw == nil || len(b) > maxDirect {
 		return c.Conn.Write(b)
 	}
 	n, err := c.out.run(c.raw.Write, b, false)

@@ -205,7 +205,7 @@ func newSocket(l interface {
 		return nil, fmt.Errorf("listener: %w", err)
 	}
 	s := &Socket{File: f, Addr: l.Addr(), made: made}
-	s.close = sync.OnceValue(s.end)
+	s.close = sync.OnceValue(s.shutdown)
 	return s, nil
 }
 
@@ -213,7 +213,7 @@ func newSocket(l interface {
 // have connected; no new one does. Only the first call does anything.
 func (s *Socket) Close() error { return s.close() }
 
-func (s *Socket) end() error {
+func (s *Socket) shutdown() error {
 	if s.made == nil {
 		_ = quiet(s.File) // where the system does not know that, clients may lose a request
 		return s.File.Close()

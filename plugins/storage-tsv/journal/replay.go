@@ -45,8 +45,8 @@ func (j *Journal) readSegment(name string) ([]byte, error) {
 
 // Reader is told what a journal holds.
 type Reader interface {
-	// Take gets a commit that is whole, and says why it is none.
-	Take(*storage.Commit) error
+	// Apply gets a commit that is whole, and says why it is none.
+	Apply(*storage.Commit) error
 	// Damage gets a part of a segment that cannot be read, and where it stands. Without
 	// a copy of it the start ends, and the segment stays.
 	Damage(name string, segment []byte, at int64, part []byte, why string) error
@@ -135,7 +135,7 @@ func (r *replay) segment(n uint64, last bool) error {
 			cut = b.start
 			batches = batches[:i]
 			// What is cut was never acknowledged, or the disk has lost it since: then
-			// it may have been carried over.
+			// it may have been flushed.
 			r.found.Lost, wasCut, r.chain = true, true, b.before
 			break
 		}
@@ -313,7 +313,7 @@ func (r *replay) commit(name string, data []byte, at, end int64) {
 	if left > 0 {
 		r.bad(name, data, at, first, "lines of this commit are missing")
 	} else if ok {
-		if err := r.to.Take(c); err != nil {
+		if err := r.to.Apply(c); err != nil {
 			r.bad(name, data, at, first, err.Error())
 		}
 	}

@@ -59,7 +59,7 @@ type Mode int
 const (
 	Read   Mode = iota // the file must exist
 	Write              // made if missing
-	Create             // made anew: emptied if it exists
+	Create             // created, or emptied if it exists
 )
 
 // SyncError is a failed fsync: nobody knows what it kept, and it is never repeated.
@@ -78,15 +78,15 @@ func UnlessMissing(err error) error {
 	return err
 }
 
-// Replace gives a file a new content by writing it aside, synced, and
+// Replace gives a file a new content by writing a temporary file, synced, and
 // renaming it, in a directory that it makes where it is missing. Where named,
 // the new name is made durable too.
 func Replace(fsys FS, name string, content []byte, named bool) error {
-	aside := name + ".tmp"
-	w, err := NewWriter(fsys, aside)
+	temp := name + ".tmp"
+	w, err := NewWriter(fsys, temp)
 	if errors.Is(err, fs.ErrNotExist) {
 		if err = fsys.Mkdir(path.Dir(name)); err == nil {
-			w, err = NewWriter(fsys, aside)
+			w, err = NewWriter(fsys, temp)
 		}
 	}
 	if err != nil {
@@ -100,9 +100,9 @@ func Replace(fsys FS, name string, content []byte, named bool) error {
 	}
 	if err != nil {
 		w.Close()
-		return errors.Join(err, fsys.Remove(aside))
+		return errors.Join(err, fsys.Remove(temp))
 	}
-	if err := fsys.Rename(aside, name); err != nil || !named {
+	if err := fsys.Rename(temp, name); err != nil || !named {
 		return err
 	}
 	return fsys.SyncDir(path.Dir(name))
@@ -115,7 +115,7 @@ type Writer struct {
 	buf  *bufio.Writer
 }
 
-// NewWriter makes a file anew.
+// NewWriter creates or empties a file.
 func NewWriter(fsys FS, name string) (*Writer, error) {
 	f, err := fsys.Open(name, Create)
 	if err != nil {

@@ -57,14 +57,14 @@ func AnswerTogether[Req, Res any](conn net.Conn, m *Method[Req, Res], do func([]
 
 func newAnswers[Req, Res any](conn net.Conn, m *Method[Req, Res]) *answers[Req, Res] {
 	l := newLink(conn)
-	s := &answers[Req, Res]{link: l, method: m, most: maxCalls, out: newOutbox(l), running: map[uint64]context.CancelFunc{}, rested: make(chan *Call[Req, Res])}
+	s := &answers[Req, Res]{link: l, method: m, maxCalls: maxCalls, out: newOutbox(l), running: map[uint64]context.CancelFunc{}, rested: make(chan *Call[Req, Res])}
 	s.out.ordered = m.Ordered
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
 }
 
 func (s *answers[Req, Res]) serve() error {
-	take, taken := s.take, func() {}
+	take, taken := s.dispatch, func() {}
 	if s.together != nil {
 		take, taken = s.gather, s.gathered
 	}
@@ -88,7 +88,7 @@ type answers[Req, Res any] struct {
 	method   *Method[Req, Res]
 	do       func(*Call[Req, Res])
 	together func([]Req) []Res // instead of do
-	most     int               // calls at once
+	maxCalls int               // calls at once
 	all      sync.WaitGroup
 
 	out     *outbox                       // with its mu, which holds also:
@@ -146,8 +146,8 @@ func (s *answers[Req, Res]) gathered() {
 	s.numbers, s.reqs = s.numbers[:0], s.reqs[:0]
 }
 
-// take begins a call, or ends the context of one that nobody waits for.
-func (s *answers[Req, Res]) take(p part) error {
+// dispatch starts a call, or cancels one that its caller has abandoned.
+func (s *answers[Req, Res]) dispatch(p part) error {
 	if p.gone {
 		s.out.mu.Lock()
 		cancel := s.running[p.call]
@@ -167,8 +167,8 @@ func (s *answers[Req, Res]) take(p part) error {
 	}
 	s.out.mu.Lock()
 	s.running[p.call] = c.Cancel
-	if s.calls++; s.calls > s.most {
-		c.err = errs.New(errs.Busy, "", "More than %d calls run at once.", s.most)
+	if s.calls++; s.calls > s.maxCalls {
+		c.err = errs.New(errs.Busy, "", "More than %d calls run at once.", s.maxCalls)
 	}
 	s.out.mu.Unlock()
 	select {

@@ -43,7 +43,7 @@ func NewCaller[Req, Res any](conn net.Conn, m *Method[Req, Res]) *Caller[Req, Re
 	c.link = newLink(conn)
 	c.out = newOutbox(c.link)
 	c.out.ordered = m.Ordered
-	go func() { c.end(receive(c.link, c.answer, func() {})) }()
+	go func() { c.failAll(receive(c.link, c.answer, func() {})) }()
 	return c
 }
 
@@ -133,7 +133,7 @@ type waiting[Res any] struct {
 	frame    uint64 // of the lane
 }
 
-func (w *waiting[Res]) tell(a answered[Res]) {
+func (w *waiting[Res]) notify(a answered[Res]) {
 	if w.done != nil {
 		w.done(a.result, a.err)
 		return
@@ -205,7 +205,7 @@ func (s *calls[Res]) answer(p part) error {
 	if err != nil {
 		a.err = lostAnswer(err)
 	}
-	w.tell(a)
+	w.notify(a)
 	return nil
 }
 
@@ -214,9 +214,8 @@ func lostAnswer(err error) error {
 	return &errs.Error{Kind: errs.Unavailable, Op: "link", Err: connectionError{err}}
 }
 
-// end answers all who wait: those whose call the connection may have, and those whose
-// call was surely not sent.
-func (s *calls[Res]) end(err error) {
+// failAll fails all waiting calls, both those that may have been sent and those that were not.
+func (s *calls[Res]) failAll(err error) {
 	s.link.close()
 	s.out.mu.Lock()
 	s.err = broke(err)
@@ -230,7 +229,7 @@ func (s *calls[Res]) end(err error) {
 		if w.frame > w.lane.handed {
 			a.err = unsent(s.err)
 		}
-		w.tell(a)
+		w.notify(a)
 	}
 	s.out.rest.Wait()
 }

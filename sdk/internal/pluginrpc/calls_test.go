@@ -49,8 +49,8 @@ func TestDeadline(t *testing.T) {
 		return "", ctx.Err()
 	})
 	w.must(t, "echo")
-	const most = 2 * time.Second // on a busy machine, time to be sent
-	ctx, cancel := context.WithTimeout(t.Context(), most)
+	const limit = 2 * time.Second // on a busy machine, time to be sent
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
 	defer cancel()
 	s := "slow"
 	_, err := w.Call(ctx, &s)
@@ -58,7 +58,7 @@ func TestDeadline(t *testing.T) {
 	if !errors.Is(err, context.DeadlineExceeded) && !errs.Is(err, errs.Timeout) || !errs.Is(Lost(err, "op"), errs.Unknown) {
 		t.Errorf("the caller got %v", err)
 	}
-	if d := within(t, left); d <= 0 || d > most {
+	if d := within(t, left); d <= 0 || d > limit {
 		t.Errorf("the call had %v left", d)
 	}
 	if err := within(t, ended); err == nil {
@@ -172,15 +172,15 @@ func (panics) Error() string { panic("on purpose") }
 
 // A call that waits until its answer has room is one that runs, until its caller is gone.
 func TestCallsThatWaitForRoomCount(t *testing.T) {
-	const most = 8
+	const limit = 8
 	theirs, ours := pair(t)
 	s := newAnswers(theirs, &echoes)
-	s.most = most
+	s.maxCalls = limit
 	large := strings.Repeat("x", waitingSize)
 	s.do = replying(func(context.Context, string) (string, error) { return large, nil })
 	ended := make(chan error, 1)
 	go func() { ended <- s.serve() }()
-	for i := range uint64(most) {
+	for i := range uint64(limit) {
 		sendPart(t, ours, seal(make([]byte, headroom), fieldMessage, i+1, 0))
 	}
 	running := func() (calls, waited int) {
@@ -188,8 +188,8 @@ func TestCallsThatWaitForRoomCount(t *testing.T) {
 		defer s.out.mu.Unlock()
 		return s.calls, len(s.running)
 	}
-	until(t, "one answer has all the room of the lane", func() bool { calls, waited := running(); return calls == most-1 && waited == most-1 })
-	for i := range uint64(most) {
+	until(t, "one answer has all the room of the lane", func() bool { calls, waited := running(); return calls == limit-1 && waited == limit-1 })
+	for i := range uint64(limit) {
 		sendPart(t, ours, appendGone(nil, i+1))
 	}
 	until(t, "calls that nobody waits for end", func() bool { calls, waited := running(); return calls == 0 && waited == 0 })
@@ -213,10 +213,10 @@ func sendPart(t *testing.T, to io.Writer, part []byte) {
 
 // Calls that take long hold up no others, up to a bound beyond which calls are refused.
 func TestSlowHandlers(t *testing.T) {
-	const most = 200
+	const limit = 200
 	release := make(chan struct{})
 	var running atomic.Int64
-	w := serve(t, &wire{most: most}, func(_ context.Context, s string) (string, error) {
+	w := serve(t, &wire{maxCalls: limit}, func(_ context.Context, s string) (string, error) {
 		if s == "slow" {
 			running.Add(1)
 			<-release
@@ -224,13 +224,13 @@ func TestSlowHandlers(t *testing.T) {
 		return s, nil
 	})
 	var all sync.WaitGroup
-	for range most - 1 {
+	for range limit - 1 {
 		all.Go(func() { w.must(t, "slow") })
 	}
-	until(t, "all slow calls run", func() bool { return running.Load() == most-1 })
+	until(t, "all slow calls run", func() bool { return running.Load() == limit-1 })
 	w.must(t, "quick")
 	all.Go(func() { w.must(t, "slow") })
-	until(t, "as many calls run as may", func() bool { return running.Load() == most })
+	until(t, "as many calls run as may", func() bool { return running.Load() == limit })
 	if _, err := w.Call(t.Context(), new("one too many")); !errs.Is(err, errs.Busy) {
 		t.Errorf("a call beyond the bound gives %v, want errs.Busy", err)
 	}
@@ -245,7 +245,7 @@ func TestSlowHandlers(t *testing.T) {
 func TestMessageLimit(t *testing.T) {
 	const limit = 1 << 20
 	large := strings.Repeat("x", limit+1)
-	w := serve(t, &wire{limit: limit}, func(_ context.Context, s string) (string, error) {
+	w := serve(t, &wire{maxCalls: limit}, func(_ context.Context, s string) (string, error) {
 		if s == "large" {
 			return large, nil
 		}

@@ -52,10 +52,10 @@ func pair(t testing.TB) (a, b *net.UnixConn) {
 // wire is the two sides of a link.
 type wire struct {
 	*Caller[string, string]
-	answers *answers[string, string]
-	ended   chan error // what the answering side gives
-	most    int        // calls at once, if not maxCalls
-	limit   int        // of an answer, if not MaxMessage
+	answers  *answers[string, string]
+	ended    chan error // what the answering side gives
+	maxCalls int        // calls at once, if not maxCalls
+	limit    int        // of an answer, if not MaxMessage
 }
 
 // serve answers a method with do.
@@ -64,7 +64,7 @@ func serve(t *testing.T, w *wire, do func(context.Context, string) (string, erro
 	theirs, ours := pair(t)
 	w.answers = newAnswers(theirs, &echoes)
 	w.answers.do = replying(do)
-	w.answers.most = cmp.Or(w.most, w.answers.most)
+	w.answers.maxCalls = cmp.Or(w.maxCalls, w.answers.maxCalls)
 	w.answers.out.limit = cmp.Or(w.limit, w.answers.out.limit)
 	w.ended = make(chan error, 1)
 	var ended atomic.Bool

@@ -186,7 +186,7 @@ func (o *outbox) send(alone bool) {
 		runtime.Gosched()
 	}
 	for range maxTurns {
-		l, q := o.take()
+		l, q := o.dequeue()
 		if l == nil {
 			return
 		}
@@ -200,7 +200,7 @@ func (o *outbox) send(alone bool) {
 			return // nobody writes to a connection that is broken
 		}
 	}
-	if l, q := o.take(); l != nil {
+	if l, q := o.dequeue(); l != nil {
 		o.leave(l, q, 0)
 	}
 }
@@ -214,7 +214,7 @@ func (o *outbox) leave(l *lane, q queued, n int) {
 		return
 	}
 	o.rest.Go(func() {
-		for ; l != nil; l, q = o.take() {
+		for ; l != nil; l, q = o.dequeue() {
 			_, err := o.link.Write((*q.b)[n:])
 			l.sent(q)
 			if err != nil {
@@ -231,9 +231,8 @@ func (l *lane) sent(q queued) {
 	buffers.Put(q.b)
 }
 
-// take gives the frame whose turn it is. Where none waits, or the outbox is closed, it
-// gives no lane, and who asks writes no more.
-func (o *outbox) take() (*lane, queued) {
+// dequeue returns the next frame to write. It returns a nil lane if the outbox is empty or closed; the caller then stops writing.
+func (o *outbox) dequeue() (*lane, queued) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for range o.lanes {

@@ -26,14 +26,14 @@ func (r *Reader) Next() protowire.Number {
 		return 0
 	}
 	field, typ, n := protowire.ConsumeTag(r.B)
-	if !r.take(n) {
+	if !r.advance(n) {
 		return 0
 	}
 	r.typ = typ
 	return field
 }
 
-func (r *Reader) take(n int) bool {
+func (r *Reader) advance(n int) bool {
 	if n < 0 {
 		r.bad, r.B = true, nil
 		return false
@@ -45,22 +45,22 @@ func (r *Reader) take(n int) bool {
 // Number takes a field that is a number; a signed one is converted.
 func (r *Reader) Number() uint64 {
 	if r.typ != protowire.VarintType {
-		r.take(-1)
+		r.advance(-1)
 		return 0
 	}
 	v, n := protowire.ConsumeVarint(r.B)
-	r.take(n)
+	r.advance(n)
 	return v
 }
 
 // Bytes takes a field of bytes, which lie in B.
 func (r *Reader) Bytes() []byte {
 	if r.typ != protowire.BytesType {
-		r.take(-1)
+		r.advance(-1)
 		return nil
 	}
 	v, n := protowire.ConsumeBytes(r.B)
-	r.take(n)
+	r.advance(n)
 	return v
 }
 
@@ -75,7 +75,7 @@ func (r *Reader) Copy() []byte {
 
 // Skip passes over a field that a newer side may know.
 func (r *Reader) Skip() {
-	r.take(protowire.ConsumeFieldValue(0, r.typ, r.B))
+	r.advance(protowire.ConsumeFieldValue(0, r.typ, r.B))
 }
 
 // Err says whether what was read was a message.

@@ -1,4 +1,4 @@
-// Package plugintest runs a plugin inside a test process with all of the shims between it
+// Package plugintest runs a plugin inside a test process with the whole RPC layer between it
 // and its caller.
 package plugintest
 

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// BenchmarkHello is a small request and its answer on their way through the relay.
+// BenchmarkHello is a small request and its answer on their way through the RPC layer.
 func BenchmarkHello(b *testing.B) {
 	answer := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		h := w.Header()
@@ -15,7 +15,7 @@ func BenchmarkHello(b *testing.B) {
 		}
 		_, _ = w.Write(make([]byte, 68))
 	})
-	handler := relay(b, answer)
+	handler := connect(b, answer)
 	r := httptest.NewRequest(http.MethodGet, "/objects/hello", http.NoBody)
 	r.Header.Set("Accept", "*/*")
 	r.Header.Set("User-Agent", "curl/8.0")
@@ -34,7 +34,7 @@ func BenchmarkPass(b *testing.B) {
 	b.SetParallelism(16)
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
-			if err := p.Pass(httptest.NewRecorder(), r); err != nil {
+			if err := p.Forward(httptest.NewRecorder(), r); err != nil {
 				b.Error(err)
 			}
 		}

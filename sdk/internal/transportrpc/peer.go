@@ -24,14 +24,13 @@ func NewPeer(link net.Conn, streams func(context.Context) (net.Conn, error)) *Pe
 	return p
 }
 
-// Pass passes a request on, once, and gives its answer to w. Where it gives an error nothing was
-// written to w: errs.Unavailable for a request that the other station surely did not get, and
-// errs.Unknown, with the code outcome_unknown, for one that may have run. An answer that breaks
-// off later panics with http.ErrAbortHandler.
-func (p *Peer) Pass(w http.ResponseWriter, r *http.Request) error {
+// Forward sends a request to the peer once, and writes the response to w. If it returns an error, it has written nothing.
+// Errors: errs.Unavailable if the peer did not get the request; errs.Unknown (outcome_unknown) if the request may have run.
+// It panics with http.ErrAbortHandler if the response breaks off later.
+func (p *Peer) Forward(w http.ResponseWriter, r *http.Request) error {
 	x := &passing{handler: p.handler, w: w, r: r, stream: p.handler.last.Add(1)}
 	defer x.close()
-	err := x.pass()
+	err := x.forward()
 	if err == nil {
 		return nil
 	}

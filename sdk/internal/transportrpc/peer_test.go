@@ -46,7 +46,7 @@ func passedOn(t testing.TB, there http.Handler) http.Handler {
 	t.Helper()
 	p := newPeers(t, there)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := p.Pass(w, r); err != nil {
+		if err := p.Forward(w, r); err != nil {
 			panic(http.ErrAbortHandler) // as a transport does, which the tests expect
 		}
 	})
@@ -123,7 +123,7 @@ func TestOutcomes(t *testing.T) {
 		}))
 		pass := func() (w *httptest.ResponseRecorder, err error) {
 			w = httptest.NewRecorder()
-			return w, p.Pass(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(make([]byte, size))))
+			return w, p.Forward(w, httptest.NewRequest(http.MethodPost, "/", bytes.NewReader(make([]byte, size))))
 		}
 		go func() {
 			<-began
@@ -152,7 +152,7 @@ func TestStreamsEndWithTheLink(t *testing.T) {
 		close(gone)
 	}))
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := p.Pass(w, r); err != nil {
+		if err := p.Forward(w, r); err != nil {
 			t.Error(err)
 		}
 	}))
@@ -181,7 +181,7 @@ func TestFrozenStation(t *testing.T) {
 		for range 100 { // more than may wait
 			all.Go(func() {
 				r := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", strings.NewReader(strings.Repeat("x", inFrame)))
-				if err := p.Pass(httptest.NewRecorder(), r); !errs.Is(err, errs.Unknown) && !errs.Is(err, errs.Unavailable) {
+				if err := p.Forward(httptest.NewRecorder(), r); !errs.Is(err, errs.Unknown) && !errs.Is(err, errs.Unavailable) {
 					t.Errorf("a request to a station that hangs gives %v", err)
 				}
 			})

@@ -139,7 +139,7 @@ func (p plan) ask(ctx context.Context, c *http.Client, url string) error {
 // TestRandomRequests: whatever clients and handlers do, on connections that are used again,
 // nobody gets the answer of another request, or half a one that looks whole.
 func TestRandomRequests(t *testing.T) {
-	srv := relayed(t, func(w http.ResponseWriter, r *http.Request) {
+	srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		p, err := planOf(r.Header.Get("X-Plan"))
 		if err == nil {
 			err = p.serve(w, r)

@@ -11,7 +11,7 @@ import (
 
 // A body is read once somebody wants it: a client that waits for that sends nothing else.
 func TestBodyThatNobodyReads(t *testing.T) {
-	srv := relayed(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusForbidden) })
+	srv := connectedServer(t, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "no", http.StatusForbidden) })
 	conn, err := net.Dial("tcp", srv.Listener.Addr().String())
 	if err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func TestLateReader(t *testing.T) {
 // refused gives a connection to a station that reads so many bytes of each body, and refuses it.
 func refused(t *testing.T, wanted int) net.Conn {
 	t.Helper()
-	srv := relayed(t, func(w http.ResponseWriter, r *http.Request) {
+	srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.ReadFull(r.Body, make([]byte, wanted)) // the answer counts
 		http.Error(w, "no", http.StatusRequestEntityTooLarge)
 	})

@@ -46,7 +46,7 @@ func NewHandler(link net.Conn, dial func(context.Context) (net.Conn, error)) *Ha
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := &passing{handler: h, w: w, r: r, stream: h.last.Add(1)}
 	defer x.close()
-	if x.pass() != nil {
+	if x.forward() != nil {
 		x.abort() // the client is gone, or must not take this for an answer
 	}
 }
@@ -54,9 +54,8 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // errBrokenOff is the error of a request whose handler gave no answer.
 var errBrokenOff = errors.New("the answer was broken off")
 
-// pass passes the request on and its answer back. Where it gives an error, nothing of an answer
-// was written.
-func (x *passing) pass() error {
+// forward sends the request to the kernel and writes the response. If it returns an error, it has written nothing.
+func (x *passing) forward() error {
 	r := x.r
 	q := request{
 		method: r.Method, target: cmp.Or(r.RequestURI, r.URL.RequestURI()), host: r.Host, remote: r.RemoteAddr,
@@ -69,7 +68,7 @@ func (x *passing) pass() error {
 	default:
 		q.upload = true
 		if err := x.upload(); err != nil {
-			return errs.Wrap(errs.Unavailable, "relay", err, "")
+			return errs.Wrap(errs.Unavailable, "transportrpc", err, "")
 		}
 	}
 	ctx, cancel := x.interest(q.broken)

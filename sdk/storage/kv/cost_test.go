@@ -145,7 +145,7 @@ func TestCostDoesNotGrow(t *testing.T) {
 	rows.take()
 	f.must(commit("a", 2, next))
 	if _, updates := rows.take(); updates[0] < 5 || updates[0] > 60 { // the commit's: the sweep behind it has transactions of its own
-		t.Errorf("a new life costs %d rows", updates[0])
+		t.Errorf("a new incarnation costs %d rows", updates[0])
 	}
 	f.swept()
 }

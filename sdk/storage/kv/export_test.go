@@ -14,7 +14,7 @@ func (s *Store) Small() {
 	s.limits = limits{rows: 20, bytes: 4 << 10, time: time.Minute, piece: 1000, pieceRows: 5, chunk: 300}
 }
 
-// Sweep takes away what is doomed and not in use, as the sweeper does.
+// Sweep takes away what is garbage and not in use, as the sweeper does.
 func (s *Store) Sweep() { s.sweep() }
 
 // Pause has only Sweep take something away, until goOn is called.
@@ -23,7 +23,7 @@ func (s *Store) Pause() (goOn func()) {
 	return s.sweeper.running.Unlock
 }
 
-// StateKey, EntryKey and ChunkKey give keys of rows of an object's present life.
+// StateKey, EntryKey and ChunkKey give keys of rows of an object's present incarnation.
 func StateKey(r Reader, o id.Object, name string) []byte {
 	return rowKey(must(r, o).space, stateRow, name)
 }
@@ -53,27 +53,27 @@ func must(r Reader, o id.Object) *record {
 }
 
 // Lost names the spaces that have rows and belong to nothing: neither an object's,
-// nor a file's, nor doomed. Doomed is how many are.
-func Lost(db DB) (lost []uint64, doomed int, err error) {
+// nor a file's, nor garbage. Garbage counts the garbage spaces.
+func Lost(db DB) (lost []uint64, garbage int, err error) {
 	err = db.View(func(r Reader) error {
 		known, found := map[uint64]bool{}, map[uint64]bool{}
-		if err := r.Range([]byte{doomedTable}, after([]byte{doomedTable}), false, func(k, _ []byte) bool {
+		if err := r.Range([]byte{garbageTable}, after([]byte{garbageTable}), false, func(k, _ []byte) bool {
 			known[binary.BigEndian.Uint64(k[1:])] = true
-			doomed++
+			garbage++
 			return true
 		}); err != nil {
 			return err
 		}
-		var lives []uint64
+		var incarnations []uint64
 		if err := r.Range([]byte{objectTable}, after([]byte{objectTable}), false, func(_, v []byte) bool {
 			rec, _ := parseRecord(v)
-			lives = append(lives, rec.space)
+			incarnations = append(incarnations, rec.space)
 			return true
 		}); err != nil {
 			return err
 		}
-		lives = append(lives, keysOf(known)...) // what is doomed names its files, too
-		for _, space := range lives {
+		incarnations = append(incarnations, keysOf(known)...) // what is garbage names its files, too
+		for _, space := range incarnations {
 			known[space] = true
 			from := rowKey(space, fileRow, "")
 			if err := r.Range(from, after(from), false, func(_, v []byte) bool {
@@ -97,7 +97,7 @@ func Lost(db DB) (lost []uint64, doomed int, err error) {
 		}
 		return nil
 	})
-	return lost, doomed, err
+	return lost, garbage, err
 }
 
 // Tombstones is how many rows say that a key or a file of an object was deleted.
@@ -126,6 +126,6 @@ func keysOf(m map[uint64]bool) (list []uint64) {
 	return list
 }
 
-// Doomed gives the doomed spaces as the sweeper sees them, and Free whether it takes one away.
-func (s *Store) Doomed() ([]uint64, error)       { return s.doomed(0) }
+// Garbage gives the garbage spaces as the sweeper sees them, and Free whether it takes one away.
+func (s *Store) Garbage() ([]uint64, error)      { return s.listGarbage(0) }
 func (s *Store) Free(space uint64) (bool, error) { return s.free(space) }

@@ -36,14 +36,14 @@ func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.F
 
 // named gives the range of the rows whose names begin with prefix and are greater
 // than last; most is how long a name can be.
-func named(space uint64, row byte, prefix, last string, most int) (from, to []byte) {
+func named(space uint64, row byte, prefix, last string, maxLength int) (from, to []byte) {
 	from = rowKey(space, row, prefix)
 	to = after(from)
 	if last == "" || last < prefix {
 		return from, to
 	}
-	if len(last) > most { // no name lies between the two
-		last = last[:most]
+	if len(last) > maxLength { // no name lies between the two
+		last = last[:maxLength]
 	}
 	return append(rowKey(space, row, last), 0), to
 }

@@ -30,7 +30,7 @@ type fixture struct {
 	wrap  func(kv.DB) kv.DB
 }
 
-// open opens the folder "data" of the disk anew.
+// open opens the folder "data" of the disk again.
 func (f *fixture) open() {
 	f.t.Helper()
 	s := kv.New(kv.Options{
@@ -128,15 +128,15 @@ func (f *fixture) until(what string, ok func() bool) {
 	}
 }
 
-// swept waits until nothing is doomed, and checks that no row belongs to nothing.
+// swept waits until nothing is garbage, and checks that no row belongs to nothing.
 func (f *fixture) swept() {
 	f.t.Helper()
-	f.until("nothing is doomed", func() bool {
-		lost, doomed, err := kv.Lost(f.db)
+	f.until("nothing is garbage", func() bool {
+		lost, garbage, err := kv.Lost(f.db)
 		if err != nil || len(lost) > 0 {
 			f.t.Fatalf("the spaces %v have rows that belong to nothing, %v", lost, err)
 		}
-		return doomed == 0
+		return garbage == 0
 	})
 }
 

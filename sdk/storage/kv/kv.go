@@ -51,7 +51,7 @@ type DB interface {
 	// An error of the database itself has the kind errs.Unavailable where it is
 	// certain that nothing was kept and that the database can go on: a full disk, for
 	// one. After any other error, above all that of a failed sync, nobody knows what is
-	// kept: the Store ends the process, and the next one opens the database anew.
+	// kept: the Store ends the process, and the next one opens the database again.
 	// Update never tries a sync again.
 	Update(f func(Writer) error) error
 

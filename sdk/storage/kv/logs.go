@@ -59,7 +59,7 @@ func (p *pager) run() (storage.LogsPage, error) {
 			p.page.Next = p.cursor(p.q.Oldest, at)
 			return false
 		}
-		p.take(at, v)
+		p.add(at, v)
 		return true
 	})
 	return p.page, err
@@ -134,8 +134,8 @@ func (p *pager) full() bool {
 	return len(p.page.Entries) == p.q.Limit || p.page.Scanned > 0 && (p.page.Scanned == l.rows || p.bytes >= l.bytes || p.page.Scanned%64 == 0 && time.Since(p.began) > l.time)
 }
 
-// take looks at an entry. One that is damaged is told of and costs no other.
-func (p *pager) take(at uint64, row []byte) {
+// add appends an entry to the page if it matches the query. A damaged entry is reported and skipped.
+func (p *pager) add(at uint64, row []byte) {
 	p.page.Scanned++
 	e, ok := parseEntry(row)
 	if !ok {

@@ -12,20 +12,20 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// What has many rows, the life of an object or the bytes of a file, has a space: a
-// number that its keys begin with. One row says that a space is doomed, and so
+// What has many rows, the incarnation of an object or the bytes of a file, has a space: a
+// number that its keys begin with. One row says that a space is garbage, and so
 // removes it at once; its own rows are taken away afterwards, piece by piece. A space
-// that is being filled is doomed from its first row on, until the transaction that
+// that is being filled is garbage from its first row on, until the transaction that
 // makes it something. So what a crash leaves behind is always named.
 
-// spaces are those that somebody uses, whose rows stay even where they are doomed.
+// spaces are those that somebody uses, whose rows stay even where they are garbage.
 type spaces struct {
 	// found is held for reading from the look that finds a space to its pin, and for
 	// writing when the sweeper decides: one that is found is pinned in time.
 	found  sync.RWMutex
 	mu     sync.Mutex
 	pins   map[uint64]int
-	waited map[uint64]bool     // doomed ones that the sweeper found pinned: uploads, most of all
+	waited map[uint64]bool     // garbage spaces that the sweeper found pinned: uploads, most of all
 	forget map[uint64]hlc.Time // those with tombstones that are forgotten up to a stamp
 }
 
@@ -56,9 +56,9 @@ func (s *Store) pin(list ...uint64) (release func()) {
 	})
 }
 
-// free reports whether the rows of a space may go: nobody uses it, and it is doomed. Then nobody can
+// free reports whether the rows of a space may go: nobody uses it, and it is garbage. Then nobody can
 // find it any more, nor make it something. The order matters: an upload is pinned until the commit
-// that makes it a file has been stored. That file may be replaced, and so doomed again, while it is read.
+// that makes it a file has been stored. That file may be replaced, and so garbage again, while it is read.
 func (s *Store) free(space uint64) (free bool, err error) {
 	s.spaces.found.Lock()
 	defer s.spaces.found.Unlock()
@@ -72,8 +72,8 @@ func (s *Store) free(space uint64) (free bool, err error) {
 		return false, nil
 	}
 	err = s.view(func(r Reader) error {
-		doomed, err := r.Get(doomedKey(space))
-		free = doomed != nil
+		garbage, err := r.Get(garbageKey(space))
+		free = garbage != nil
 		return err
 	})
 	return free, err
@@ -140,15 +140,15 @@ func (w *sweeper) stop() {
 func (s *Store) sweep() {
 	s.probe()
 	s.expire()
-	if err := errors.Join(s.sweepForgotten(), s.sweepDoomed()); err != nil && !s.dead.Load() {
+	if err := errors.Join(s.sweepForgotten(), s.sweepGarbage()); err != nil && !s.dead.Load() {
 		s.o.Log.Warn("what is not needed any more could not be taken out of the database", "error", err)
 	}
 }
 
-// sweepDoomed takes away each doomed space that nobody uses.
-func (s *Store) sweepDoomed() error {
+// sweepGarbage takes away each garbage space that nobody uses.
+func (s *Store) sweepGarbage() error {
 	for last := uint64(0); !s.sweeper.stopped.Load(); {
-		list, err := s.doomed(last)
+		list, err := s.listGarbage(last)
 		if err != nil || len(list) == 0 {
 			return err
 		}
@@ -165,10 +165,10 @@ func (s *Store) sweepDoomed() error {
 	return nil
 }
 
-// doomed gives doomed spaces behind last.
-func (s *Store) doomed(last uint64) (list []uint64, err error) {
+// listGarbage returns the garbage spaces that follow last.
+func (s *Store) listGarbage(last uint64) (list []uint64, err error) {
 	err = s.view(func(r Reader) error {
-		return r.Range(doomedKey(last+1), after([]byte{doomedTable}), false, func(k, _ []byte) bool {
+		return r.Range(garbageKey(last+1), after([]byte{garbageTable}), false, func(k, _ []byte) bool {
 			list = append(list, binary.BigEndian.Uint64(k[1:]))
 			return len(list) < s.limits.pieceRows
 		})
@@ -177,7 +177,7 @@ func (s *Store) doomed(last uint64) (list []uint64, err error) {
 }
 
 // sweepPiece takes away rows of a space, and with the last of them that it is
-// doomed. The bytes of its files are doomed with their rows.
+// garbage. The bytes of its files are garbage with their rows.
 func (s *Store) sweepPiece(space uint64) (done bool, err error) {
 	var files []uint64
 	err = s.update(func(w Writer) error {
@@ -191,10 +191,10 @@ func (s *Store) sweepPiece(space uint64) (done bool, err error) {
 			return true
 		})
 		for _, f := range files {
-			err = cmp.Or(err, w.Put(doomedKey(f), []byte("1")))
+			err = cmp.Or(err, w.Put(garbageKey(f), []byte("1")))
 		}
 		if done = next == nil; done {
-			err = cmp.Or(err, w.Delete(doomedKey(space)))
+			err = cmp.Or(err, w.Delete(garbageKey(space)))
 		}
 		return err
 	})
@@ -225,7 +225,7 @@ func (s *Store) takeAway(w Writer, from, to []byte, gone func(k, v []byte) bool)
 	return next, err
 }
 
-// forget has the sweeper take away the tombstones of a life up to a stamp. Nothing gives them any
+// forget has the sweeper take away the tombstones of an incarnation up to a stamp. Nothing gives them any
 // more. Those that a process leaves behind stay until the object forgets the next ones.
 func (s *Store) forget(space uint64, until hlc.Time) {
 	s.spaces.mu.Lock()

@@ -103,9 +103,9 @@ func TestFileOfASweptUpload(t *testing.T) {
 	f.must(commit("a", 1, 1))
 	f.swept()
 	u := f.upload([]byte("text"))
-	list, err := f.Doomed()
+	list, err := f.Garbage()
 	if err != nil || len(list) != 1 {
-		t.Fatalf("the doomed spaces are %v, %v", list, err)
+		t.Fatalf("the garbage spaces are %v, %v", list, err)
 	}
 	use := func() { f.must(withFile(commit("a", 1, 2), "f", u)) }
 	db.after.Store(&use)
@@ -152,7 +152,7 @@ func TestUploadsExpire(t *testing.T) { synctest.Test(t, testUploadsExpire) }
 func testUploadsExpire(t *testing.T) {
 	f := newFixture(t)
 	u := f.upload(bytes.Repeat([]byte("x"), 2000))
-	time.Sleep(storage.UploadLife - time.Nanosecond)
+	time.Sleep(storage.UploadTTL - time.Nanosecond)
 	f.Sweep()
 	if _, r, err := f.ReadUpload(t.Context(), "a", u.ID); err != nil || r.Close() != nil {
 		t.Errorf("an upload before its end: %v", err)
@@ -173,8 +173,8 @@ func testUploadsExpire(t *testing.T) {
 func TestUploadsOfARunBefore(t *testing.T) {
 	f := newFixture(t)
 	f.upload(bytes.Repeat([]byte("x"), 2000))
-	if lost, doomed, err := kv.Lost(f.db); len(lost) != 0 || doomed != 1 || err != nil {
-		t.Fatalf("%v, %d doomed, %v", lost, doomed, err)
+	if lost, garbage, err := kv.Lost(f.db); len(lost) != 0 || garbage != 1 || err != nil {
+		t.Fatalf("%v, %d garbage, %v", lost, garbage, err)
 	}
 	f.disk.Crash()
 	f.open()
@@ -321,7 +321,7 @@ func TestDamage(t *testing.T) {
 	again.State[0].Key = "k3"
 	f.must(again, commit("b", 1, 2))
 	if o, err := f.Load(t.Context(), "a"); err != nil || len(o.State) != 5 {
-		t.Errorf("with the damaged key set anew: %+v, %v", o, err)
+		t.Errorf("with the damaged key set again: %+v, %v", o, err)
 	}
 	spoil(func(kv.Reader) []byte { return []byte("oa") })
 	_, err = f.Load(t.Context(), "a")

@@ -24,7 +24,7 @@ type Store struct {
 
 	limits limits
 
-	life       sync.RWMutex // held for reading during each call; for writing by Configure and Close
+	lifecycle  sync.RWMutex // held for reading during each call; for writing by Configure and Close
 	configured bool
 	dead       atomic.Bool // nobody knows what the database holds: nothing more is served
 	sick       atomic.Pointer[string]
@@ -78,8 +78,8 @@ func (s *Store) Info() plugin.Info { return s.o.Info }
 // Configure opens the database, makes the new boot number durable, and begins to
 // take away what the process before has left.
 func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
-	s.life.Lock()
-	defer s.life.Unlock()
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
 	if s.configured {
 		return errs.New(errs.Invalid, "", "A store is configured once.")
 	}
@@ -178,15 +178,15 @@ func (s *Store) start(w Writer, dir string) error {
 
 // enter begins a call; leave ends it.
 func (s *Store) enter() error {
-	s.life.RLock()
+	s.lifecycle.RLock()
 	if s.db != nil && !s.dead.Load() {
 		return nil
 	}
-	s.life.RUnlock()
+	s.lifecycle.RUnlock()
 	return errs.New(errs.Unavailable, "", "The storage is not open.")
 }
 
-func (s *Store) leave() { s.life.RUnlock() }
+func (s *Store) leave() { s.lifecycle.RUnlock() }
 
 // serves says why the store does not serve.
 func (s *Store) serves() error {
@@ -243,7 +243,7 @@ func (s *Store) change(f func(Writer) error) error {
 	case inner != nil:
 		err = asKind(inner, "kv.Update", "The database cannot be changed; nothing was stored.")
 	case !errs.Is(err, errs.Unavailable):
-		s.end(err)
+		s.failStop(err)
 		return errs.Wrap(errs.Unknown, "kv.Update", err, "The database failed; the change may not be durable.")
 	}
 	if errs.Is(err, errs.Unavailable) {
@@ -260,8 +260,8 @@ func (s *Store) probe() {
 	}
 }
 
-// end is for a change whose outcome is unknown. Nothing is served after it.
-func (s *Store) end(err error) {
+// failStop stops the store after a change with an unknown outcome.
+func (s *Store) failStop(err error) {
 	s.dead.Store(true)
 	s.unwell("The storage has ended: " + err.Error())
 	s.o.End(err)
@@ -285,8 +285,8 @@ func (s *Store) Figures(context.Context) []plugin.Figure {
 // Close closes the database, once the calls that run have ended.
 func (s *Store) Close(context.Context) error {
 	s.sweeper.stop()
-	s.life.Lock()
-	defer s.life.Unlock()
+	s.lifecycle.Lock()
+	defer s.lifecycle.Unlock()
 	s.configured = true // also where it was not: a store that is closed stays so
 	if s.db == nil {
 		return nil

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// upload is bytes that WriteFile has put aside. Their space is pinned, and doomed: what no commit has
+// upload is bytes that WriteFile has staged. Their space is pinned, and garbage: what no commit has
 // named is gone when the store ends. None is taken out of Store.uploads but with Store.write held, so
 // that a Commit can rely on them.
 type upload struct {
@@ -24,7 +24,7 @@ type upload struct {
 	since   time.Time
 }
 
-func (u *upload) expired(now time.Time) bool { return now.Sub(u.since) >= storage.UploadLife }
+func (u *upload) expired(now time.Time) bool { return now.Sub(u.since) >= storage.UploadTTL }
 
 // upload gives an upload that is there.
 func (s *Store) upload(name string) (upload, bool) {
@@ -80,7 +80,7 @@ func (s *Store) WriteFile(ctx context.Context, object id.Object, r io.Reader) (s
 		return storage.Upload{}, err
 	}
 	t := &pieces{s: s, ctx: ctx, op: "storage.WriteFile"}
-	t.begin()
+	t.create()
 	size, hash, err := t.bytes(t.space, r)
 	if err == nil {
 		err = t.flush()
@@ -132,7 +132,7 @@ type pieces struct {
 	ctx context.Context
 	op  string
 
-	space   uint64 // of all of it: pinned, and doomed until a transaction says otherwise
+	space   uint64 // of all of it: pinned, and garbage until a transaction says otherwise
 	release func()
 	rows    []row
 	size    int
@@ -140,11 +140,11 @@ type pieces struct {
 
 type row struct{ key, value []byte }
 
-// begin makes the space.
-func (p *pieces) begin() {
+// create makes the space.
+func (p *pieces) create() {
 	p.space = p.s.reserve()
 	p.release = p.s.pin(p.space)
-	p.rows = []row{{doomedKey(p.space), []byte("1")}}
+	p.rows = []row{{garbageKey(p.space), []byte("1")}}
 }
 
 // reserve gives the number of a new space. It is durable with the first row of it.

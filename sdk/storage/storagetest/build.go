@@ -133,7 +133,7 @@ func (s *subject) remove(name string) storage.FileChange {
 	return storage.FileChange{File: storage.File{Name: name, Time: epochStart, Stamp: s.stamp(), Deleted: true}}
 }
 
-// upload puts bytes of object a aside, and reads them again.
+// upload stages bytes for object a, and reads them again.
 func (s *subject) upload(content string) storage.Upload {
 	s.Helper()
 	u, err := s.WriteFile(s.ctx, "a", strings.NewReader(content))

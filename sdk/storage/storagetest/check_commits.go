@@ -108,28 +108,28 @@ func checkSequences(s *subject) {
 	s.kept()
 }
 
-// checkIncarnations: a new life begins without anything of the one before, and no older one comes back.
+// checkIncarnations: a new incarnation begins without anything of the one before, and no older one comes back.
 func checkIncarnations(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "one"), withPosition(5)), s.make("a", 2, withVersion(2, "two"), withPosition(5), withState(s.set("old", "1")), withFiles(s.put("f", s.upload("old")))))
 	s.refused("an older position", s.make("a", 3, withPosition(4)), staleEpoch)
 	s.refused("no position after one", s.make("a", 3), staleEpoch)
-	s.refused("a new life whose sequence begins again", s.make("a", 1, withIncarnation(2)), outOfSequence)
-	late, place := s.upload("made before the new life"), s.logs(storage.LogsQuery{Object: "a", Limit: 1, Places: true}).Cursors[0]
+	s.refused("a new incarnation whose sequence begins again", s.make("a", 1, withIncarnation(2)), outOfSequence)
+	late, place := s.upload("made before the new incarnation"), s.logs(storage.LogsQuery{Object: "a", Limit: 1, Places: true}).Cursors[0]
 	s.must(s.make("a", 3, withIncarnation(2), withPosition(1))) // positions are those of one incarnation
-	s.same("in a new life")
+	s.same("in a new incarnation")
 	s.refused("an older incarnation", s.make("a", 4, withPosition(9)), staleEpoch)
-	s.refused("a version number of the older life", s.make("a", 4, withIncarnation(2), withPosition(1), withVersion(1, "x")), invalid)
+	s.refused("a version number of the older incarnation", s.make("a", 4, withIncarnation(2), withPosition(1), withVersion(1, "x")), invalid)
 	_, err := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Oldest: true, Limit: 1, Cursor: place})
-	s.kind("a cursor of the older life's log", err, invalid)
+	s.kind("a cursor of the older incarnation's log", err, invalid)
 	_, err = s.Version(s.ctx, "a", 2)
-	s.kind("a version of the older life", err, notFound)
+	s.kind("a version of the older incarnation", err, notFound)
 	_, _, err = s.ReadFile(s.ctx, "a", "f", 0)
-	s.kind("a file of the older life", err, notFound)
+	s.kind("a file of the older incarnation", err, notFound)
 	s.must(s.make("a", 4, withIncarnation(2), withPosition(2), withVersion(3, "three"), withFiles(s.put("g", late))))
 	s.kept()
 	s.refused("an older position, opened again", s.make("a", 5, withIncarnation(2), withPosition(1)), staleEpoch)
 
-	// Two more lives in one batch, the last of which brings versions again.
+	// Two more incarnations in one batch, the last of which brings versions again.
 	s.must(s.make("a", 5, withIncarnation(3), withFiles(s.put("f", s.upload("3")))),
 		s.make("a", 6, withIncarnation(5), withVersion(2, "two"), withFiles(s.put("g", s.upload("5")))), s.make("a", 7, withIncarnation(5), withVersion(3, "three")))
 	s.refused("a version that is there", s.make("a", 8, withIncarnation(5), withVersion(3, "three")), invalid)
@@ -208,12 +208,12 @@ func checkWorking(s *subject) {
 	s.refused("a version behind the commit's own", s.make("a", 5, withVersion(4, "four"), withWorking(5)), invalid)
 	s.kept()
 	s.must(s.make("a", 5, withIncarnation(2)))
-	s.same("in a new life")
+	s.same("in a new incarnation")
 	s.must(s.make("a", 6, withIncarnation(3), withVersion(4, "four"), withWorking(4)))
 	s.kept()
 }
 
-// checkRuns: a text stays with the object until a commit brings another one, or a new life begins.
+// checkRuns: a text stays with the object until a commit brings another one, or a new incarnation begins.
 func checkRuns(s *subject) {
 	s.must(s.make("a", 1, withRuns("1/0/0/")))
 	s.must(s.make("a", 2))

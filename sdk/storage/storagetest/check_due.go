@@ -10,7 +10,7 @@ import (
 // soon is when objects of the suite are due.
 var soon = uint64(epochStart.UnixMicro())
 
-// checkDue: an object is due when its last commit said, in each life and however often the store is opened. One that was
+// checkDue: an object is due when its last commit said, in each incarnation and however often the store is opened. One that was
 // imported is held until its first commit.
 func checkDue(s *subject) {
 	s.must(s.make("a", 1, withDue(soon)), s.make("b", 1), s.make("idle", 1, withDue(soon+1)))

@@ -303,15 +303,15 @@ func checkSizes(s *subject) {
 			s.Fatalf("Sizes of %d objects: %d, %v", len(objects), sizes, err)
 		}
 		for i, o := range objects {
-			least, most := int64(large/2), int64(8*large)
+			minSize, maxSize := int64(large/2), int64(8*large)
 			switch o {
 			case "nobody":
-				least, most = 0, 0
+				minSize, maxSize = 0, 0
 			case "small":
-				least, most = 1, large/4
+				minSize, maxSize = 1, large/4
 			}
-			if sizes[i] < least || sizes[i] > most {
-				s.Errorf("Sizes: object %q takes %d bytes, want %d to %d", o, sizes[i], least, most)
+			if sizes[i] < minSize || sizes[i] > maxSize {
+				s.Errorf("Sizes: object %q takes %d bytes, want %d to %d", o, sizes[i], minSize, maxSize)
 			}
 		}
 		s.reopen()

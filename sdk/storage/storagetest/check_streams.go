@@ -211,8 +211,8 @@ func checkImport(s *subject) {
 	s.equal("the file of an object that was imported", s.whole("b", 9).Files, s.whole("a", 9).Files)
 }
 
-// checkImportAnew: an import may take the place of a deleted object, and of no other. Nothing of the deleted one comes back.
-func checkImportAnew(s *subject) {
+// checkImportOverDeleted: an import may take the place of a deleted object, and of no other. Nothing of the deleted one comes back.
+func checkImportOverDeleted(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "return 1"), withFiles(s.put("f", s.upload("a")))), s.make("a", 2, withVersion(4, "return 4"), withState(s.unset("gone"))))
 	whole := s.export("a")
 	after := func(a archive.After) string {

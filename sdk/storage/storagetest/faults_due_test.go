@@ -22,7 +22,7 @@ var dueFaults = []fault{
 		return wrongDue{s, func(c *storage.Commit) { c.Due = cmp.Or(c.Due, last[c.Object]); last[c.Object] = c.Due }, func(*storage.ObjectInfo) {}}
 	}},
 	{"a copy acts", "Due", func(s storage.Storage) storage.Storage { return wrongDue{s, func(*storage.Commit) {}, free} }},
-	{"a copy acts that takes the place of a deleted object", "ImportAnew", func(s storage.Storage) storage.Storage {
+	{"a copy acts that takes the place of a deleted object", "ImportOverDeleted", func(s storage.Storage) storage.Storage {
 		return wrongDue{s, func(*storage.Commit) {}, free}
 	}},
 	{"a copy is held for good", "Due", func(s storage.Storage) storage.Storage {

@@ -35,7 +35,7 @@ var fileFaults = []fault{
 	{"names without their folders", "RoundTrip", func(s storage.Storage) storage.Storage { return noFolders{s} }},
 	{"names that are cleaned", "InvalidCommits", func(s storage.Storage) storage.Storage { return cleansNames{s} }},
 	{"files that outlive their object", "Incarnations", func(s storage.Storage) storage.Storage {
-		return &oldLife{Storage: s, files: map[string]storage.File{}}
+		return &oldIncarnation{Storage: s, files: map[string]storage.File{}}
 	}},
 	{"half of a commit's files", "Sequences", func(s storage.Storage) storage.Storage { return dropsBadFiles{s} }},
 }
@@ -209,13 +209,13 @@ func (f cleansNames) Commit(ctx context.Context, list []storage.Commit) []error 
 	return f.Storage.Commit(ctx, list)
 }
 
-// oldLife lists every file that it has ever seen.
-type oldLife struct {
+// oldIncarnation lists every file that it has ever seen.
+type oldIncarnation struct {
 	storage.Storage
 	files map[string]storage.File
 }
 
-func (f *oldLife) Commit(ctx context.Context, list []storage.Commit) []error {
+func (f *oldIncarnation) Commit(ctx context.Context, list []storage.Commit) []error {
 	for i := range list {
 		for _, c := range list[i].Files {
 			f.files[c.Name] = c.File
@@ -224,7 +224,7 @@ func (f *oldLife) Commit(ctx context.Context, list []storage.Commit) []error {
 	return f.Storage.Commit(ctx, list)
 }
 
-func (f *oldLife) Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error) {
+func (f *oldIncarnation) Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error) {
 	var list []storage.File
 	for _, g := range f.files {
 		list = append(list, g)

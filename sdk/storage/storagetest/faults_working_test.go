@@ -13,7 +13,7 @@ var workingFaults = []fault{
 	{"what the file holds is forgotten", "Working", func(s storage.Storage) storage.Storage { return noWorking{s} }},
 	{"what the file holds is forgotten where nothing else changed", "Working", func(s storage.Storage) storage.Storage { return noBareWorking{s} }},
 	{"the runs are forgotten", "Runs", func(s storage.Storage) storage.Storage { return noRuns{s} }},
-	{"the runs stay in a new life", "Runs", func(s storage.Storage) storage.Storage { return &oldRuns{Storage: s} }},
+	{"the runs stay in a new incarnation", "Runs", func(s storage.Storage) storage.Storage { return &oldRuns{Storage: s} }},
 	{"what the file holds is any number", "Working", func(s storage.Storage) storage.Storage { return anyWorking{s} }},
 	{"what the file holds stays through an import", "Working", func(s storage.Storage) storage.Storage { return importedWorking{s} }},
 	{"what the file holds is always the newest version", "Working", func(s storage.Storage) storage.Storage { return newestWorking{s} }},

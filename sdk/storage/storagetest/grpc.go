@@ -12,7 +12,7 @@ import (
 )
 
 // ThroughGRPC gives a Maker whose stores are reached as the kernel reaches a
-// plugin: through the shims and gRPC.
+// plugin: through the RPC layer and gRPC.
 func ThroughGRPC(fresh Maker) Maker {
 	return func(t *testing.T) storage.Storage {
 		t.Helper()
@@ -20,7 +20,7 @@ func ThroughGRPC(fresh Maker) Maker {
 	}
 }
 
-// Connect gives a store as the kernel sees it: through the shims and gRPC, until
+// Connect gives a store as the kernel sees it: through the RPC layer and gRPC, until
 // the test ends.
 func Connect(t testing.TB, s storage.Storage) storage.Storage {
 	t.Helper()

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-// TestMemoryThroughGRPC tests the shims by a store that is known to be right.
+// TestMemoryThroughGRPC tests the RPC layer by a store that is known to be right.
 func TestMemoryThroughGRPC(t *testing.T) {
 	Run(t, ThroughGRPC(maker(NewMemory())))
 }

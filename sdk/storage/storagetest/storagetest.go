@@ -83,7 +83,7 @@ var checks = []check{
 	{"OpenReaders", checkOpenReaders},
 	{"ReaderErrors", checkReaderError},
 	{"Import", checkImport},
-	{"ImportAnew", checkImportAnew},
+	{"ImportOverDeleted", checkImportOverDeleted},
 	{"Closed", checkClosed},
 }
 

@@ -61,10 +61,10 @@ func TestUploadsExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSubject(t, t, maker(NewMemory()))
 		u, late := s.upload("x"), s.upload("y")
-		time.Sleep(storage.UploadLife - time.Second) // of the bubble's clock
+		time.Sleep(storage.UploadTTL - time.Second) // of the bubble's clock
 		s.must(s.make("a", 1, withFiles(s.put("f", u))))
 		time.Sleep(time.Second)
-		s.noUpload("an upload after its life", s.make("a", 2, withFiles(s.put("g", late))))
+		s.noUpload("an upload after its incarnation", s.make("a", 2, withFiles(s.put("g", late))))
 		s.content("f", 0)
 	})
 }

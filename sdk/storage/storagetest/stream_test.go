@@ -111,7 +111,7 @@ func (r *watchedReader) Close() error {
 	return r.ReadCloser.Close()
 }
 
-// TestShortFileOverGRPC: a plugin whose reader ends early is caught by the shim.
+// TestShortFileOverGRPC: a plugin whose reader ends early is caught by the RPC layer.
 func TestShortFileOverGRPC(t *testing.T) {
 	s := newSubject(t, t, maker(NewMemory()))
 	s.must(s.make("a", 1, withFiles(s.put("f", s.upload("content")))))

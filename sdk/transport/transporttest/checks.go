@@ -171,15 +171,15 @@ func (s *station) maxBody() int { return cmp.Or(s.h.MaxBody, 8<<20) }
 func checkBodies(s *station) {
 	s.serve(echo)
 	c := s.client()
-	most := s.maxBody()
-	for _, size := range []int{0, 1, 64<<10 - 1, 64 << 10, 64<<10 + 1, most, most + 1} {
-		if size > most+1 {
+	limit := s.maxBody()
+	for _, size := range []int{0, 1, 64<<10 - 1, 64 << 10, 64<<10 + 1, limit, limit + 1} {
+		if size > limit+1 {
 			continue
 		}
 		sent := message{method: "POST", url: "/objects/a", body: bytes.Repeat([]byte("0123456789\n"), size/11+1)[:size]}
 		got, err := s.try(c, sent, patience)
 		switch {
-		case size > most && (err != nil || got.status >= 400): // refused
+		case size > limit && (err != nil || got.status >= 400): // refused
 		case err != nil:
 			s.Errorf("a body of %d bytes got no answer: %v", size, err)
 		case got.status != 200 || !bytes.Equal(got.body, sent.body):

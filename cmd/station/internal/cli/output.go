@@ -73,8 +73,8 @@ func (r *Rows) Add(cells ...string) {
 	fmt.Fprintln(r.tab, line)
 }
 
-// End prints what is held back.
-func (r *Rows) End() error { return r.tab.Flush() }
+// Flush prints the buffered rows.
+func (r *Rows) Flush() error { return r.tab.Flush() }
 
 // IsTerminal reports whether people read what is written to w.
 func IsTerminal(w any) bool {

@@ -49,8 +49,8 @@ func (p *Progress) Set(done int64) {
 	fmt.Fprintf(p.to, "\r\x1b[K%s %s", much, p.label)
 }
 
-// End removes the line.
-func (p *Progress) End() {
+// Clear removes the line.
+func (p *Progress) Clear() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.to != nil && !p.shown.IsZero() {

@@ -41,13 +41,13 @@ func printCalls(c *call) error {
 		if len(answer.Calls) == 0 && !c.is("errors") {
 			fmt.Fprintln(c.ErrOrStderr(), "No call is kept: none came since the station started or the object moved, or its script has object.recorded = false.")
 		}
-		return r.End()
+		return r.Flush()
 	}
 	r := cli.NewRows(c.Command, "what", "value")
 	for _, o := range answer.Calls {
 		showCall(r, withQuery(o))
 	}
-	return r.End()
+	return r.Flush()
 }
 
 // withQuery puts the query of a call behind its path.

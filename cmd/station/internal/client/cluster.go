@@ -200,7 +200,7 @@ func (c *call) awaitDrained(station string) error {
 			return errors.New("somebody has undone it meanwhile")
 		case moved == nil:
 			first, moved = left, cli.NewProgress(c.ErrOrStderr(), "of the objects have moved", int64(left))
-			defer moved.End()
+			defer moved.Clear()
 		}
 		moved.Set(int64(first - left))
 		if err := c.pause(250 * time.Millisecond); err != nil {

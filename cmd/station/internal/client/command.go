@@ -172,7 +172,7 @@ func (c *call) change(label string, r request) error {
 		return err
 	}
 	if r.sent != nil {
-		r.sent.End()
+		r.sent.Clear()
 	}
 	if done.New > 0 {
 		done.Message = fmt.Sprintf("%s, as version %d", done.Message, done.New)

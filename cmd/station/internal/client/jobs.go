@@ -72,7 +72,7 @@ func listJobs(c *call) error {
 	for _, o := range all {
 		r.Add(cells(o, "object_id", "state", "next", "waiting", "retried", "failed", "error")...)
 	}
-	return r.End()
+	return r.Flush()
 }
 
 // warn says what keeps jobs from running.
@@ -121,5 +121,5 @@ func listObjectJobs(c *call) error {
 	if l.More {
 		fmt.Fprintln(c.ErrOrStderr(), "station: the list shows only the first 1,000 waiting and the first 1,000 failed jobs")
 	}
-	return r.End()
+	return r.Flush()
 }

@@ -137,7 +137,7 @@ func (c *call) printList(all page, columns string) error {
 		}
 		r.Add(cells(row, from...)...)
 	}
-	return r.End()
+	return r.Flush()
 }
 
 // cells shows members of an object.

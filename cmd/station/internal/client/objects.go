@@ -210,7 +210,7 @@ func printStatus(c *call) error {
 		}
 		r.Add("replica on "+cell("", other["station_id"]), lacks)
 	}
-	return r.End()
+	return r.Flush()
 }
 
 // Trouble is why a station does not run what the file of a script holds.

@@ -94,7 +94,7 @@ func (c *call) printFigures() error {
 	for _, o := range f.Objects {
 		r.Add(cells(o, "object_id", "calls", "errors", "median_ms", "p95_ms", "queued", "last_error", "home")...)
 	}
-	return r.End()
+	return r.Flush()
 }
 
 // warn says what the figures lack.

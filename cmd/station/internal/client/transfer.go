@@ -124,7 +124,7 @@ func (c *call) upload(path string, header http.Header, label string, in io.ReadC
 		}
 	}
 	sent := cli.NewProgress(c.ErrOrStderr(), label, r.size)
-	defer sent.End()
+	defer sent.Clear()
 	r.sent, r.body = sent, io.TeeReader(in, sent)
 	if r.size > 0 { // a file may grow meanwhile
 		r.body = io.LimitReader(r.body, r.size)
@@ -160,7 +160,7 @@ func (c *call) get(path, media, name, to string) (written string, err error) {
 		return "", cli.Exit(cli.Unreachable, fmt.Errorf("%s does not answer like a station of yours: is it an address for visitors?", c.at))
 	}
 	got := cli.NewProgress(c.ErrOrStderr(), name, max(resp.ContentLength, 0))
-	defer got.End()
+	defer got.Clear()
 	if to == "-" {
 		return to, c.receive(io.MultiWriter(c.OutOrStdout(), got), resp)
 	}

@@ -187,7 +187,7 @@ func (c *call) printChanges(t *tried) error {
 			r.add(o, "job", cell("", o["does"]), "", due)
 		}
 	}
-	if err := r.End(); err != nil {
+	if err := r.Flush(); err != nil {
 		return err
 	}
 	if t.Omitted > 0 {

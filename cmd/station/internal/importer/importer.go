@@ -68,7 +68,7 @@ func Run(ctx context.Context, dir string, store Store, station id.Station, out i
 			return im.left, errors.New("the import was stopped; run it again to take the objects that are missing")
 		}
 		o := &object{importer: im, name: name, files: found[name]}
-		if err := o.take(context.WithoutCancel(ctx)); err != nil {
+		if err := o.convert(context.WithoutCancel(ctx)); err != nil {
 			im.left++
 			fmt.Fprintf(out, "%s: not taken: %v\n", name, err)
 			continue
@@ -146,7 +146,7 @@ type object struct {
 	keys, entries, versions, contents int // that were taken
 }
 
-func (o *object) take(ctx context.Context) error {
+func (o *object) convert(ctx context.Context) error {
 	object, err := id.ParseObject(o.name)
 	if err != nil {
 		return err

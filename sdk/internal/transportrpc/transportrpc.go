@@ -80,7 +80,7 @@ func (s *Streams) accept(ln net.Listener) {
 		conn, err := ln.Accept()
 		switch {
 		case err == nil:
-			go s.Take(conn)
+			go s.Accept(conn)
 		case errors.Is(err, net.ErrClosed):
 			return
 		default: // such as too many open files
@@ -89,9 +89,8 @@ func (s *Streams) accept(ln net.Listener) {
 	}
 }
 
-// Take takes a connection that a Handler or Peer has dialled. It reads which stream that is,
-// which may take a while.
-func (s *Streams) Take(conn net.Conn) {
+// Accept takes over a connection that a Handler or Peer has dialed. It blocks until it has read the stream ID.
+func (s *Streams) Accept(conn net.Conn) {
 	var number [8]byte
 	_ = conn.SetReadDeadline(time.Now().Add(meetTime)) // fails where reading does
 	if _, err := io.ReadFull(conn, number[:]); err != nil {

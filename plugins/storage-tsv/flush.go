@@ -14,11 +14,11 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// carrier is the background writer: it brings what the journal holds into the
+// flusher is the background writer: it brings what the journal holds into the
 // files of the objects, and drops segments once all of theirs is there, synced.
-type carrier struct {
+type flusher struct {
 	stop    context.CancelFunc
-	running sync.WaitGroup       // of carry and syncRegularly
+	running sync.WaitGroup       // of runFlusher and syncRegularly
 	touched map[*object]struct{} // since the last checkpoint
 	merges  []*object            // whose files of state are to be merged
 	failing []*object            // whose merge failed: tried again with the next round that does everything
@@ -29,7 +29,7 @@ type carrier struct {
 	oversized map[*object]struct{} // objects whose logs the next checkpoint trims
 }
 
-// dirt is what Commit leaves for the carrier.
+// dirt is what Commit leaves for the flusher.
 type dirt struct {
 	changed queue
 	merges  queue         // objects whose files of state are to be merged
@@ -39,7 +39,7 @@ type dirt struct {
 	unchecked queue // objects whose logs may be oversized without having been written to
 }
 
-// queue is objects that wait for the carrier.
+// queue is objects that wait for the flusher.
 type queue struct {
 	mu   sync.Mutex
 	list []*object
@@ -51,7 +51,7 @@ func (q *queue) add(o *object) {
 	q.list = append(q.list, o)
 }
 
-func (q *queue) take() []*object {
+func (q *queue) drain() []*object {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	list := q.list
@@ -86,8 +86,8 @@ func signal(c chan struct{}) {
 // roomPoll is how often a Commit that waits for room looks for it.
 const roomPoll = 5 * time.Millisecond
 
-// waitForRoom holds a Commit back while the carrier is too far behind. Where
-// the carrier cannot go on, the disk being full for example, it fails at once.
+// waitForRoom holds a Commit back while the flusher is too far behind. Where
+// the flusher cannot go on, the disk being full for example, it fails at once.
 func (s *Store) waitForRoom(ctx context.Context) error {
 	for {
 		if err := ctx.Err(); err != nil {
@@ -99,7 +99,7 @@ func (s *Store) waitForRoom(ctx context.Context) error {
 		if sealed <= maxSealed {
 			return nil
 		}
-		if failed := s.trouble[carrierPart].Load(); failed != nil {
+		if failed := s.trouble[flusherPart].Load(); failed != nil {
 			return errs.Wrap(errs.Unavailable, "storage.Commit", *failed, "%s; nothing was stored.", vfs.Says(*failed))
 		}
 		signal(s.dirt.urgent)
@@ -110,38 +110,37 @@ func (s *Store) waitForRoom(ctx context.Context) error {
 	}
 }
 
-func (s *Store) startCarrier() {
+func (s *Store) startFlusher() {
 	s.dirt.work, s.dirt.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
 	ctx, cancel := context.WithCancel(context.Background())
-	s.carrier.stop = cancel
-	s.carrier.oversized = map[*object]struct{}{}
+	s.flusher.stop = cancel
+	s.flusher.oversized = map[*object]struct{}{}
 	for _, name := range s.objects.list() { // the limit may have been lowered, or a crash may have interrupted a trim
 		s.dirt.unchecked.add(s.objects.get(name))
 	}
 	if s.manual {
 		return
 	}
-	s.carrier.running.Go(func() { s.carry(ctx) })
+	s.flusher.running.Go(func() { s.runFlusher(ctx) })
 	if s.fsync == fsyncInterval {
-		s.carrier.running.Go(func() { s.syncRegularly(ctx) })
+		s.flusher.running.Go(func() { s.syncRegularly(ctx) })
 	}
 }
 
-// stopCarrier waits for the round that is running. It may be called twice.
-func (s *Store) stopCarrier() {
-	s.life.RLock()
-	stop := s.carrier.stop
-	s.life.RUnlock()
+// stopFlusher waits for the round that is running. It may be called twice.
+func (s *Store) stopFlusher() {
+	s.lifecycle.RLock()
+	stop := s.flusher.stop
+	s.lifecycle.RUnlock()
 	if stop != nil {
 		stop()
-		s.carrier.running.Wait()
-		s.is(carrierPart, errors.New("The storage is closing."))
+		s.flusher.running.Wait()
+		s.is(flusherPart, errors.New("The storage is closing."))
 	}
 }
 
-// carry is the carrier's goroutine. While it rests no commit wakes it: only the
-// end of its rest does, or what is urgent.
-func (s *Store) carry(ctx context.Context) {
+// runFlusher is the flusher's goroutine. Commits do not wake it during a pause; only urgent work does.
+func (s *Store) runFlusher(ctx context.Context) {
 	checkpoint := time.NewTimer(0) // of what was replayed
 	defer checkpoint.Stop()
 	work := s.dirt.work // nil while it rests
@@ -161,7 +160,7 @@ func (s *Store) carry(ctx context.Context) {
 		}
 		began := time.Now()
 		if err := s.round(due); err != nil {
-			s.log.Error("carrying commits over failed; the journal keeps them", "error", err)
+			s.log.Error("flushing commits failed; the journal keeps them", "error", err)
 			select {
 			case <-ctx.Done():
 				return
@@ -179,13 +178,13 @@ func (s *Store) carry(ctx context.Context) {
 	}
 }
 
-// restAfter is how long the carrier rests after a round that took so long: at
+// restAfter is how long the flusher rests after a round that took so long: at
 // least its delay, and then so long that it works for a small part of the time.
 func (s *Store) restAfter(took time.Duration) time.Duration {
-	return min(max(s.carryDelay, restShare*took), restShare*s.carryDelay)
+	return min(max(s.flushDelay, restShare*took), restShare*s.flushDelay)
 }
 
-// round carries over what is pending, and checkpoints where a segment is full, a log is oversized
+// round flushes what is pending, and checkpoints where a segment is full, a log is oversized
 // or all is set. Only one goroutine calls it at a time.
 func (s *Store) round(all bool) error {
 	s.journalMu.Lock()
@@ -196,9 +195,9 @@ func (s *Store) round(all bool) error {
 	sealed := slices.Clone(s.journal.Sealed)
 	s.journalMu.Unlock()
 	// What the sealed segments hold was published before this line, so it is in
-	// the list, or has been carried.
+	// the list, or has been flushed.
 	if err == nil {
-		err = s.carryAll()
+		err = s.flushAll()
 	}
 	if all {
 		_ = s.dropUploads(s.expired) // what fails is logged, and holds no checkpoint up
@@ -206,16 +205,16 @@ func (s *Store) round(all bool) error {
 	if err == nil {
 		s.checkLogs()
 	}
-	if err == nil && (len(sealed) > 0 || all || len(s.carrier.oversized) > 0) {
+	if err == nil && (len(sealed) > 0 || all || len(s.flusher.oversized) > 0) {
 		err = s.checkpoint(sealed)
 	}
 	if fe, ok := errors.AsType[vfs.SyncError](err); ok {
-		s.end(fe)
+		s.failStop(fe)
 	}
 	if err != nil {
-		s.is(carrierPart, fmt.Errorf("%s: %w", vfs.Says(err), err))
+		s.is(flusherPart, fmt.Errorf("%s: %w", vfs.Says(err), err))
 	} else {
-		s.is(carrierPart, nil)
+		s.is(flusherPart, nil)
 		if all { // nobody asks a store that is not well for a commit, which would show that the journal is
 			s.is(journalPart, nil)
 		}
@@ -226,12 +225,12 @@ func (s *Store) round(all bool) error {
 	return err
 }
 
-// carryAll carries over what is pending of each object. One that fails keeps
+// flushAll flushes what is pending of each object. One that fails keeps
 // its place in the queue and does not hold the others up.
-func (s *Store) carryAll() error {
+func (s *Store) flushAll() error {
 	defer func() {
-		if cap(s.carrier.buf) > 4<<20 {
-			s.carrier.buf = nil // one large round is no reason to keep its memory
+		if cap(s.flusher.buf) > 4<<20 {
+			s.flusher.buf = nil // one large round is no reason to keep its memory
 		}
 	}()
 	list, err := s.takeDirty()
@@ -241,7 +240,7 @@ func (s *Store) carryAll() error {
 	var failed []error
 	for _, d := range list {
 		o := d.object
-		err := s.carryObject(o, d.view)
+		err := s.flushObject(o, d.view)
 		if err == nil {
 			continue
 		}
@@ -262,13 +261,13 @@ func (s *Store) carryAll() error {
 	return errors.Join(failed...)
 }
 
-// dirty is an object with what may be carried over of it.
+// dirty is an object with what may be flushed of it.
 type dirty struct {
 	*object
 	view view
 }
 
-// takeDirty takes the objects that have something to be carried over, each with
+// takeDirty takes the objects that have something to be flushed, each with
 // what it has at this moment, which the journal holds for good: what comes later waits for the next round.
 func (s *Store) takeDirty() ([]dirty, error) {
 	s.journalMu.Lock()
@@ -277,17 +276,17 @@ func (s *Store) takeDirty() ([]dirty, error) {
 		return nil, err
 	}
 	var list []dirty
-	for _, o := range s.dirt.changed.take() {
+	for _, o := range s.dirt.changed.drain() {
 		o.mu.Lock()
 		o.queued = false
 		o.mu.Unlock()
-		list = append(list, dirty{o, o.look()})
+		list = append(list, dirty{o, o.snapshot()})
 	}
 	return list, nil
 }
 
 // syncRegularly syncs the journal in the mode interval. It is no part of the
-// carrier, whose rounds may take longer.
+// flusher, whose rounds may take longer.
 func (s *Store) syncRegularly(ctx context.Context) {
 	tick := time.NewTicker(syncEvery)
 	defer tick.Stop()
@@ -301,7 +300,7 @@ func (s *Store) syncRegularly(ctx context.Context) {
 		err := s.journal.Flush()
 		s.journalMu.Unlock()
 		if err != nil {
-			s.end(err)
+			s.failStop(err)
 			return
 		}
 	}
@@ -310,16 +309,16 @@ func (s *Store) syncRegularly(ctx context.Context) {
 // maxErrors is how many objects a failed round names: a full disk fails them all.
 const maxErrors = 4
 
-// carryObject appends an object's pending commits to its files. It may be done
+// flushObject appends an object's pending commits to its files. It may be done
 // again after a failure: it goes on with the step that failed. The lines of a
 // step are appended all or none.
-func (s *Store) carryObject(o *object, v view) error {
+func (s *Store) flushObject(o *object, v view) error {
 	o.files.Lock()
 	defer o.files.Unlock()
-	if s.carrier.touched == nil {
-		s.carrier.touched = map[*object]struct{}{}
+	if s.flusher.touched == nil {
+		s.flusher.touched = map[*object]struct{}{}
 	}
-	s.carrier.touched[o] = struct{}{}
+	s.flusher.touched[o] = struct{}{}
 	if !v.onDisk {
 		o.mu.Lock()
 		older := o.pending[:v.all-len(v.pending)]
@@ -334,13 +333,13 @@ func (s *Store) carryObject(o *object, v view) error {
 	}
 	older := v.all - len(v.pending)
 	// The log comes last: of its lines readers take those that are pending for the ones that it does not hold.
-	for i, step := range [...]func(*object, []change) error{s.carryVersions, s.carryState, s.carryFiles, s.carryLog} {
+	for i, step := range [...]func(*object, []change) error{s.flushVersions, s.flushState, s.flushFiles, s.flushLog} {
 		if err := step(o, v.pending[max(0, o.steps[i]-older):]); err != nil {
 			return err
 		}
 		o.steps[i] = v.all
 	}
-	o.carried, o.steps = v.tip, [4]int{}
+	o.flushed, o.steps = v.tip, [4]int{}
 	o.mu.Lock()
 	o.pending = slices.Clone(o.pending[v.all:])
 	o.mu.Unlock()
@@ -350,16 +349,16 @@ func (s *Store) carryObject(o *object, v view) error {
 	return nil
 }
 
-// carryState appends the newest change of each key, in their order.
-func (s *Store) carryState(o *object, pending []change) error {
-	b := s.carrier.buf[:0]
+// flushState appends the newest change of each key, in their order.
+func (s *Store) flushState(o *object, pending []change) error {
+	b := s.flusher.buf[:0]
 	next := pendingRun(pending, keyRange{})
 	for it, err := next(); err == nil; it, err = next() {
 		start := len(b)
 		b = text.Seal(text.AppendChange(b, &it.StateChange), start)
 	}
-	s.carrier.buf = b
-	if err := s.carryLines(o, stateKind, b); err != nil {
+	s.flusher.buf = b
+	if err := s.flushLines(o, stateKind, b); err != nil {
 		return err
 	}
 	if o.touched[stateKind].size > s.levels.recent {
@@ -368,9 +367,9 @@ func (s *Store) carryState(o *object, pending []change) error {
 	return nil
 }
 
-// carryVersions writes each text aside, synced and renamed, before the line
+// flushVersions writes each text to a temporary file, synced and renamed, before the line
 // that names it.
-func (s *Store) carryVersions(o *object, pending []change) error {
+func (s *Store) flushVersions(o *object, pending []change) error {
 	var b []byte
 	for i := range pending {
 		v := pending[i].version
@@ -378,27 +377,27 @@ func (s *Store) carryVersions(o *object, pending []change) error {
 			continue
 		}
 		name := versionPath(o, v.Number)
-		err := s.orAnew(o, name, &o.touched[versionKind], func() error { return vfs.Replace(s.fs, name, v.Text, false) })
+		err := s.retryAfterQuarantine(o, name, &o.touched[versionKind], func() error { return vfs.Replace(s.fs, name, v.Text, false) })
 		if err != nil {
 			return err
 		}
 		start := len(b)
 		b = text.Seal(text.AppendVersion(b, v), start)
 	}
-	if err := s.carryLines(o, versionKind, b); err != nil || b == nil {
+	if err := s.flushLines(o, versionKind, b); err != nil || b == nil {
 		return err
 	}
 	o.touched[versionKind].names = true // of the texts
 	return nil
 }
 
-// carryLines appends to one of an object's tables and notes what to sync.
-func (s *Store) carryLines(o *object, k kind, lines []byte) error {
+// flushLines appends to one of an object's tables and notes what to sync.
+func (s *Store) flushLines(o *object, k kind, lines []byte) error {
 	if len(lines) == 0 {
 		return nil
 	}
 	t, m := o.table(k), &o.touched[k]
-	return s.orAnew(o, t.name, m, func() error {
+	return s.retryAfterQuarantine(o, t.name, m, func() error {
 		made, size, err := s.appendLines(t, lines)
 		if err == nil {
 			m.data, m.size = true, size

@@ -22,21 +22,21 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// relayed serves a handler as a transport's clients see it: over the link and streams.
-func relayed(t *testing.T, station http.HandlerFunc) *httptest.Server {
+// connectedServer serves a handler through a link and streams, as the clients of a transport see it.
+func connectedServer(t *testing.T, station http.HandlerFunc) *httptest.Server {
 	t.Helper()
-	srv := httptest.NewServer(relay(t, station))
-	t.Cleanup(srv.Close) // before the relay
+	srv := httptest.NewServer(connect(t, station))
+	t.Cleanup(srv.Close) // before the RPC layer
 	return srv
 }
 
-// relay puts a link and streams before a handler.
-func relay(t testing.TB, station http.Handler) *Handler {
+// connect puts a link and streams before a handler.
+func connect(t testing.TB, station http.Handler) *Handler {
 	t.Helper()
-	return relayThrough(t, station, func(ln net.Listener) net.Listener { return ln })
+	return connectThrough(t, station, func(ln net.Listener) net.Listener { return ln })
 }
 
-func relayThrough(t testing.TB, station http.Handler, wrap func(net.Listener) net.Listener) *Handler {
+func connectThrough(t testing.TB, station http.Handler, wrap func(net.Listener) net.Listener) *Handler {
 	t.Helper()
 	if strings.HasPrefix(t.Name(), "TestBetweenStations") {
 		station = passedOn(t, station)
@@ -88,7 +88,7 @@ var sizes = []int{0, 1, inFrame - 1, inFrame, inFrame + 1, 5 << 20}
 
 // What arrives is what was sent, whichever way it took.
 func TestBodiesArrive(t *testing.T) {
-	srv := relayed(t, func(w http.ResponseWriter, r *http.Request) {
+	srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			t.Error(err)
@@ -133,7 +133,7 @@ func TestRequestArrives(t *testing.T) {
 		return seen{r.Method, r.RequestURI, fmt.Sprintf("%#v", *r.URL), r.Host, r.Proto, r.RemoteAddr, fmt.Sprint(r.Header)}
 	}
 	var there seen
-	srv := relayed(t, func(_ http.ResponseWriter, r *http.Request) { there = see(r) })
+	srv := connectedServer(t, func(_ http.ResponseWriter, r *http.Request) { there = see(r) })
 	passOn := srv.Config.Handler
 	var here seen
 	srv.Config.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -177,7 +177,7 @@ func read(t *testing.T, conn net.Conn, b []byte) []byte {
 // An answer that its handler breaks off never looks whole.
 func TestBrokenAnswers(t *testing.T) {
 	for _, size := range sizes {
-		srv := relayed(t, func(w http.ResponseWriter, _ *http.Request) {
+		srv := connectedServer(t, func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write(make([]byte, size)) // the client says what is missing
 			panic(http.ErrAbortHandler)
 		})
@@ -196,7 +196,7 @@ func TestBrokenAnswers(t *testing.T) {
 func TestPathForLogs(t *testing.T) {
 	for _, size := range sizes {
 		for _, breaks := range []bool{false, true} {
-			h := relay(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			h := connect(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				r.Pattern = "/reset/…"
 				_, _ = w.Write(make([]byte, size)) // the client says what is missing
 				if breaks {
@@ -217,7 +217,7 @@ func TestPathForLogs(t *testing.T) {
 
 // An answer that breaks off does so at once, also where nobody has read the body.
 func TestBrokenAnswerToUnreadBody(t *testing.T) {
-	srv := relayed(t, func(w http.ResponseWriter, _ *http.Request) {
+	srv := connectedServer(t, func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write(make([]byte, inFrame+1)) // the client says what is missing
 		panic(http.ErrAbortHandler)
 	})
@@ -235,7 +235,7 @@ func TestBrokenAnswerToUnreadBody(t *testing.T) {
 // That is so for a client that has not sent its body, too.
 func TestBrokenAnswerToHalfBody(t *testing.T) {
 	for _, c := range []struct{ wanted, sent int }{{0, 0}, {4, 0}, {4, inFrame + 1}} {
-		srv := relayed(t, func(w http.ResponseWriter, r *http.Request) {
+		srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.ReadFull(r.Body, make([]byte, c.wanted)) // the client says what is missing
 			_, _ = w.Write(make([]byte, c.sent))
 			panic(http.ErrAbortHandler)
@@ -258,7 +258,7 @@ func TestBrokenAnswerToHalfBody(t *testing.T) {
 // What a handler flushes is there before it goes on, and a client that leaves ends it.
 func TestAnswersThatGoOn(t *testing.T) {
 	next, gone := make(chan struct{}), make(chan struct{})
-	srv := relayed(t, func(w http.ResponseWriter, r *http.Request) {
+	srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		for i := range 3 {
 			fmt.Fprintf(w, "event %d\n", i)
 			if err := http.NewResponseController(w).Flush(); err != nil {
@@ -302,7 +302,7 @@ func within(t *testing.T, c <-chan struct{}, problem string) {
 // A client that leaves before its answer ends the request's context.
 func TestClientLeaves(t *testing.T) {
 	begun, gone := make(chan struct{}), make(chan struct{})
-	srv := relayed(t, func(_ http.ResponseWriter, r *http.Request) {
+	srv := connectedServer(t, func(_ http.ResponseWriter, r *http.Request) {
 		close(begun)
 		<-r.Context().Done()
 		close(gone)
@@ -355,7 +355,7 @@ func TestStreamsAreClosed(t *testing.T) {
 	const requests = 10
 	closed := make(chan struct{}, requests)
 	arrived := make(chan struct{})
-	h := relayThrough(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	h := connectThrough(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/read" {
 			_, _ = io.Copy(io.Discard, r.Body) // it arrives where the stream does
 			close(arrived)
@@ -383,7 +383,7 @@ func TestStreamsAreClosed(t *testing.T) {
 func TestBrokenBody(t *testing.T) {
 	for _, length := range []int{100, 10 << 20} {
 		got := make(chan error, 1)
-		srv := relayed(t, func(_ http.ResponseWriter, r *http.Request) {
+		srv := connectedServer(t, func(_ http.ResponseWriter, r *http.Request) {
 			_, err := io.ReadAll(r.Body)
 			got <- err
 		})
@@ -409,7 +409,7 @@ func TestBrokenBody(t *testing.T) {
 
 // Each of many clients gets its own answer, large and small ones at once.
 func TestAnswersAreNotMixedUp(t *testing.T) {
-	srv := relayed(t, func(w http.ResponseWriter, r *http.Request) {
+	srv := connectedServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			t.Error(err)

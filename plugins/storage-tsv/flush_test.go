@@ -10,13 +10,13 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// TestCarrierRests: a key that is set all the time is carried over once in a
-// round, and where rounds take long the carrier rests longer, up to a limit.
-func TestCarrierRests(t *testing.T) {
+// TestFlusherPauses: a key that is set all the time is flushed once in a
+// round, and where rounds take long the flusher rests longer, up to a limit.
+func TestFlusherPauses(t *testing.T) {
 	const seconds = 4
 	for _, c := range []struct {
-		took        time.Duration // by the file of state
-		least, most int64         // rounds in that time
+		took         time.Duration // by the file of state
+		least, limit int64         // rounds in that time
 	}{
 		{0, 75, 82},                     // one each 50 ms
 		{time.Millisecond, 73, 80},      // 51 ms
@@ -32,8 +32,8 @@ func TestCarrierRests(t *testing.T) {
 				time.Sleep(5 * time.Millisecond)
 				count(t, s, "a", i+1, i+1)
 			}
-			if n := f.rounds.Load(); n < c.least || n > c.most {
-				t.Errorf("with a file that takes %v %d rounds in %d s, want %d to %d", c.took, n, seconds, c.least, c.most)
+			if n := f.rounds.Load(); n < c.least || n > c.limit {
+				t.Errorf("with a file that takes %v %d rounds in %d s, want %d to %d", c.took, n, seconds, c.least, c.limit)
 			}
 		})
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // TestOneBadFile puts a directory where a file of one object belongs: the
-// others are carried over, and the station goes on, also from the next start.
+// others are flushed, and the station goes on, also from the next start.
 func TestOneBadFile(t *testing.T) {
 	for name, moved := range map[string]string{
 		"state/a/state.tsv":       "damaged/state-a-1",
@@ -57,15 +57,15 @@ func TestOneBadFile(t *testing.T) {
 	}
 }
 
-// TestWholeFilesAreNotMovedAside: what another file would meet too, and rights
+// TestIntactFilesAreNotQuarantined: what another file would meet too, and rights
 // that somebody took away, are no reason to go on without a file.
-func TestWholeFilesAreNotMovedAside(t *testing.T) {
+func TestIntactFilesAreNotQuarantined(t *testing.T) {
 	for errno, moved := range map[syscall.Errno]bool{
 		syscall.EIO: true, syscall.EISDIR: true, syscall.ENOTDIR: true, syscall.ELOOP: true,
 		syscall.ENOSPC: false, syscall.EMFILE: false, syscall.EROFS: false, syscall.EACCES: false, syscall.EPERM: false,
 	} {
 		if err := (&os.PathError{Op: "open", Path: "state/a/state.tsv", Err: errno}); ofFile(err) != moved {
-			t.Errorf("%v: moved aside %v, want %v", err, !moved, moved)
+			t.Errorf("%v: quarantined %v, want %v", err, !moved, moved)
 		}
 	}
 }
@@ -81,7 +81,7 @@ func TestBadFolder(t *testing.T) {
 	}
 	wantCount(t, s, "a", 1, 2)
 	if b := f.read("damaged/logs-a-1"); string(b) != "mine" {
-		t.Errorf("moved aside: %q", b)
+		t.Errorf("quarantined: %q", b)
 	}
 }
 
@@ -104,7 +104,7 @@ func TestBadLogAtStart(t *testing.T) {
 	wantCount(t, s, "a", 1, 2, 3)
 }
 
-// TestFileUnusableAtCheckpoint replaces a file between its carry-over and the
+// TestFileUnusableAtCheckpoint replaces a file between its flush and the
 // checkpoint.
 func TestFileUnusableAtCheckpoint(t *testing.T) {
 	f := newFolder(t)
@@ -125,7 +125,7 @@ func TestFileUnusableAtCheckpoint(t *testing.T) {
 }
 
 // TestFailingObjectHoldsNobodyUp fails the log of one object: the others are
-// carried over, what it could write is not written again, and as a new file
+// flushed, what it could write is not written again, and as a new file
 // fails too the old one stays where it is.
 func TestFailingObjectHoldsNobodyUp(t *testing.T) {
 	for _, errno := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
@@ -152,7 +152,7 @@ func TestFailingObjectHoldsNobodyUp(t *testing.T) {
 				count(t, s, "a", n, n)
 			}
 			wantCount(t, s, "a", 1, 2, 3, 4, 5)
-			if n := len(s.objects.get("b").look().pending); n != 0 {
+			if n := len(s.objects.get("b").snapshot().pending); n != 0 {
 				t.Errorf("%d commits of b are pending", n)
 			}
 			m.fail = nil
@@ -174,7 +174,7 @@ func TestFailingObjectHoldsNobodyUp(t *testing.T) {
 	}
 }
 
-// TestFailureBehindAWipe: what a second try finds is its own, not the life before's.
+// TestFailureBehindAWipe: what a second try finds is its own, not the incarnation before's.
 func TestFailureBehindAWipe(t *testing.T) {
 	var ended error
 	m := newMemFS()
@@ -206,8 +206,8 @@ func TestFailureBehindAWipe(t *testing.T) {
 	wantCount(t, memStore(t, m.after(lost, nil), &ended), "a", 3)
 }
 
-// TestNewLifeKeepsForeignFiles: what the store has not made it does not remove.
-func TestNewLifeKeepsForeignFiles(t *testing.T) {
+// TestNewIncarnationKeepsForeignFiles: what the store has not made it does not remove.
+func TestNewIncarnationKeepsForeignFiles(t *testing.T) {
 	f := newFolder(t)
 	s := f.open()
 	c := numbered("a", 1)

@@ -1,4 +1,4 @@
-// Package pluginrpc is what the shims of all contracts share: gRPC options, the
+// Package pluginrpc is what the RPC packages of all contracts share: gRPC options, the
 // translation of errors, and the part of every plugin that plugin.Plugin
 // describes. Plugin authors never meet it.
 package pluginrpc
