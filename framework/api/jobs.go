@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -27,24 +27,24 @@ func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (fields, error
 			return nil, badCursor()
 		}
 	}
-	list, more, err := x.host.Jobs(ctx, q)
+	list, more, err := x.host.Jobs.Summaries(ctx, q)
 	next := id.Object("")
 	if more {
 		next = list[len(list)-1].Object
 	}
-	return fields{"objects", rows(list, jobsRow), "count", len(list), "next_cursor", some(next), "no_jobs", some(x.host.NoJobs())}, err
+	return fields{"objects", rows(list, jobsRow), "count", len(list), "next_cursor", some(next), "no_jobs", some(x.host.Jobs.NoJobs())}, err
 }
 
-func jobsRow(o *model.JobsOf) fields {
+func jobsRow(o *scheduler.JobsOf) fields {
 	return fields{"object_id", o.Object, "state", o.State, "next", some(o.Next), "waiting", o.Waiting, "retried", o.Retried, "failed", o.Failed, "error", some(o.Why)}
 }
 
 // objectJobs serves GET /api/objects/{id}/jobs.
 func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (fields, error) {
-	l, err := x.host.ObjectJobs(ctx, object)
+	l, err := x.host.Jobs.ObjectJobs(ctx, object)
 	return append(
-		jobsRow(&l.JobsOf), "no_jobs", some(x.host.NoJobs()),
-		"jobs", rows(l.Jobs, func(j *model.ListedJob) fields {
+		jobsRow(&l.JobsOf), "no_jobs", some(x.host.Jobs.NoJobs()),
+		"jobs", rows(l.Jobs, func(j *scheduler.ListedJob) fields {
 			var payload any
 			if len(j.Payload) > 0 {
 				payload = j.Payload
@@ -54,7 +54,7 @@ func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (fi
 	), err
 }
 
-func runRow(r *model.JobRun) fields {
+func runRow(r *scheduler.JobRun) fields {
 	state := "done"
 	if r.Error != "" {
 		state = "error"
@@ -68,35 +68,35 @@ func runRow(r *model.JobRun) fields {
 // steerJobs serves POST /api/objects/{id}/jobs.
 func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (fields, error) {
 	var sent struct {
-		Action model.JobAction `json:"action"`
-		Name   string          `json:"name"`
+		Action scheduler.JobAction `json:"action"`
+		Name   string              `json:"name"`
 	}
 	if err := x.order("job", &sent); err != nil {
 		return nil, err
 	}
-	order := model.JobOrder{Object: object, Action: sent.Action, Name: sent.Name, RequestID: x.id}
+	order := scheduler.JobOrder{Object: object, Action: sent.Action, Name: sent.Name, RequestID: x.id}
 	switch {
-	case sent.Action == model.ResumeJobs:
-		resumed, err := x.host.ResumeJobs(ctx, object, x.id)
+	case sent.Action == scheduler.ResumeJobs:
+		resumed, err := x.host.Jobs.Queue.ResumeJobs(ctx, object, x.id)
 		return fields{"message", map[bool]string{true: "The object runs its jobs from now on", false: "The object runs its jobs already"}[resumed], "object_id", object}, err
-	case sent.Action != model.RunJob && sent.Action != model.RetryJob && sent.Action != model.CancelJob:
+	case sent.Action != scheduler.RunJob && sent.Action != scheduler.RetryJob && sent.Action != scheduler.CancelJob:
 		return nil, errs.New(errs.Invalid, "bad_body", `"action" is run, retry, cancel or resume.`)
-	case sent.Action == model.RetryJob && sent.Name == "":
-		n, err := x.host.RetryJobs(ctx, object, x.id)
+	case sent.Action == scheduler.RetryJob && sent.Name == "":
+		n, err := x.host.Jobs.RetryJobs(ctx, object, x.id)
 		return fields{"message", fmt.Sprintf("Jobs that have failed run now: %d", n), "object_id", object}, err
-	case sent.Action == model.CancelJob && sent.Name == "":
-		n, err := x.host.CancelFailedJobs(ctx, object, x.id)
+	case sent.Action == scheduler.CancelJob && sent.Name == "":
+		n, err := x.host.Jobs.Queue.CancelFailedJobs(ctx, object, x.id)
 		return fields{"message", fmt.Sprintf("Permanently failed jobs cancelled: %d", n), "object_id", object}, err
 	case sent.Name == "":
 		return nil, errs.New(errs.Invalid, "bad_body", `"name" is missing: that of the job.`)
 	}
-	run, err := x.host.SteerJob(ctx, order)
+	run, err := x.host.Jobs.ManageJob(ctx, order)
 	answer := fields{"message", "The job is cancelled", "object_id", object}
 	switch {
 	case run != nil:
 		answer[1] = "The job has " + cmp.Or(map[bool]string{true: "failed: " + run.Error}[run.Error != ""], fmt.Sprintf("run, in %v", run.Took.Round(time.Millisecond)))
 		answer = append(answer, "run", runRow(run))
-	case sent.Action != model.CancelJob:
+	case sent.Action != scheduler.CancelJob:
 		answer[1] = "The job runs as soon as its object is free"
 	}
 	return answer, err

@@ -46,29 +46,30 @@ func (tx *transaction) folder(ctx context.Context, f model.FolderChange) (t *tab
 // PutFolder makes uploads the files of a folder, in the life that TakesFolder gave, or drops them. It
 // deletes what is outdated. Errors are those of kernel.Host's PutFolder.
 func (d *Dispatcher) PutFolder(ctx context.Context, f model.FolderChange, life uint64, files []storage.FileChange) (deleted int, err error) {
-	wrote, err := d.operate(ctx, f.Object, f.RequestID, func(ctx context.Context, tx *transaction) (done, error) {
+	wrote, err := d.update(ctx, f.Object, f.RequestID, func(ctx context.Context, upd Tx) error {
+		tx := upd.tx
 		if err := tx.lives(life); err != nil {
-			return done{}, err
+			return err
 		}
 		t, there, err := tx.folder(ctx, f)
 		if err != nil {
-			return done{}, err
+			return err
 		}
 		old := outdated(f.Folder, there, files)
 		deleted = len(old)
 		for _, name := range old {
 			if err := tx.DeleteFile(ctx, name); err != nil {
-				return done{}, err
+				return err
 			}
 		}
 		for i := range files {
 			n := &files[i]
 			if err := tx.roomFor(t, n.Name, n.Type, n.Size); err != nil {
-				return done{}, err
+				return err
 			}
 			tx.stage(t, n.Name, n.Type, storage.Upload{ID: n.Upload, Size: n.Size, Hash: n.Hash})
 		}
-		return done{"folder put", map[string]any{"name": f.Folder, "files": len(files), "deleted": deleted}}, nil
+		return upd.Audit("folder put", map[string]any{"name": f.Folder, "files": len(files), "deleted": deleted})
 	})
 	if !wrote {
 		d.DropFiles(f.Object, files)

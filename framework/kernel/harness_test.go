@@ -14,6 +14,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe"
+	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -84,6 +85,7 @@ func compile(t fataler, source string) kernel.Program {
 type station struct {
 	*kernel.Dispatcher
 	*observe.Monitor
+	scheduler.Queue
 	disk *disk
 }
 
@@ -114,6 +116,7 @@ func newStationWith(t *testing.T, m *storagetest.Memory, o kernel.Options) *stat
 	monitor := observe.NewMonitor(func(id.Object) string { return "" })
 	o.Observer = monitor
 	s := &station{disk: d, Monitor: monitor, Dispatcher: kernel.New(o)}
+	s.Queue = scheduler.Queue{Kernel: s.Dispatcher}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()

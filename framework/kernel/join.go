@@ -37,7 +37,9 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		tx := &transaction{o: o, entries: append(slices.Clone(b.Entries), b.Record(joined))}
 		if joined {
 			tx.apply(b.State, b.Files)
-			tx.removeReplacedJobs()
+			for _, key := range o.live.jobs().Replaced(tx.Get) {
+				tx.drop(key)
+			}
 		}
 		return tx.save()
 	}})

@@ -2,7 +2,6 @@ package kernel
 
 import (
 	"context"
-	"encoding/json"
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
@@ -10,75 +9,36 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// operate makes what an operator changes one commit of an object in service, in the
-// place and the time of a call, with one entry in the log that says what was done.
-// wrote says, also beside an error, that the change may be stored or is.
-func (d *Dispatcher) operate(ctx context.Context, name id.Object, requestID string, change func(context.Context, *transaction) (done, error)) (wrote bool, err error) {
-	t, err := d.between(ctx, name, true, func(ctx context.Context, o *object) (*pending, error) {
-		tx := &transaction{o: o, requestID: requestID}
-		what, err := change(ctx, tx)
-		if err == nil {
-			err = tx.note(what)
-		}
-		var p *pending
-		if err == nil {
-			p, err = o.commit(tx, requestID, 0)
-		}
-		if err != nil {
-			tx.undo()
-			return o.latest, ofRequest(err)
-		}
-		return p, nil
-	})
-	return t != nil && t.wrote && (err == nil || !t.gate.refused()), err
-}
-
-// done is what an operator did, for the object's log.
-type done struct {
-	message string
-	fields  map[string]any
-}
-
-func (tx *transaction) note(what done) error {
-	what.fields["by"] = "operator"
-	fields, err := json.Marshal(what.fields)
-	if err != nil {
-		return errs.Wrap(errs.Internal, "dispatch.note", err, "")
-	}
-	return tx.append(storage.Info, what.message, fields)
-}
-
-// ofRequest gives the error of a limit as that of a request: no script met it.
-func ofRequest(err error) error {
-	if !errs.Is(err, errs.Limit) {
-		return err
-	}
-	e := errs.From(err)
-	return errs.New(errs.TooLarge, e.CodeOf(), "%s", e.Text())
-}
-
 // SetState sets a key; the value is as luahost.StateValue gives it. Errors are those
 // of kernel.Host's SetState.
 func (d *Dispatcher) SetState(ctx context.Context, s model.StateChange) error {
-	_, err := d.operate(ctx, s.Object, s.RequestID, func(_ context.Context, tx *transaction) (done, error) {
+	err := d.Update(ctx, s.Object, s.RequestID, func(_ context.Context, upd Tx) error {
+		tx := upd.tx
 		if err := tx.admitsKey(s); err != nil {
-			return done{}, err
+			return err
 		}
-		return done{"state set", map[string]any{"key": s.Key, "size": len(s.Value)}}, tx.Set(s.Key, s.Value)
+		if err := tx.Set(s.Key, s.Value); err != nil {
+			return err
+		}
+		return upd.Audit("state set", map[string]any{"key": s.Key, "size": len(s.Value)})
 	})
 	return err
 }
 
 // DeleteState ends a key. Errors are those of kernel.Host's DeleteState.
 func (d *Dispatcher) DeleteState(ctx context.Context, s model.StateChange) error {
-	_, err := d.operate(ctx, s.Object, s.RequestID, func(_ context.Context, tx *transaction) (done, error) {
+	err := d.Update(ctx, s.Object, s.RequestID, func(_ context.Context, upd Tx) error {
+		tx := upd.tx
 		if _, has := tx.Get(s.Key); !has {
-			return done{}, noSuchKey(s.Key)
+			return noSuchKey(s.Key)
 		}
 		if err := tx.admitsKey(s); err != nil {
-			return done{}, err
+			return err
 		}
-		return done{"state deleted", map[string]any{"key": s.Key}}, tx.Delete(s.Key)
+		if err := tx.Delete(s.Key); err != nil {
+			return err
+		}
+		return upd.Audit("state deleted", map[string]any{"key": s.Key})
 	})
 	return err
 }
@@ -151,17 +111,18 @@ func matches(what, name, want, hash string, has bool) error {
 // PutFile makes an upload a file of the life that TakesFile gave, or drops it. Errors
 // are those of kernel.Host's PutFile.
 func (d *Dispatcher) PutFile(ctx context.Context, f model.FileChange, life uint64, u storage.Upload) (stored storage.File, isNew bool, err error) {
-	wrote, err := d.operate(ctx, f.Object, f.RequestID, func(ctx context.Context, tx *transaction) (done, error) {
+	wrote, err := d.update(ctx, f.Object, f.RequestID, func(ctx context.Context, upd Tx) error {
+		tx := upd.tx
 		if err := tx.lives(life); err != nil {
-			return done{}, err
+			return err
 		}
 		t, err := tx.admits(ctx, f, u.Size)
 		if err != nil {
-			return done{}, err
+			return err
 		}
 		_, had := t.all.Get(f.Name)
 		stored, isNew = tx.stage(t, f.Name, f.Type, u), !had
-		return done{"file put", map[string]any{"name": f.Name, "type": f.Type, "size": u.Size, "hash": u.Hash}}, nil
+		return upd.Audit("file put", map[string]any{"name": f.Name, "type": f.Type, "size": u.Size, "hash": u.Hash})
 	})
 	if !wrote {
 		d.drop(f.Object, []string{u.ID})
@@ -179,19 +140,23 @@ func (tx *transaction) lives(life uint64) error {
 
 // DeleteFile ends a file. Errors are those of kernel.Host's DeleteFile.
 func (d *Dispatcher) DeleteFile(ctx context.Context, f model.FileChange) error {
-	_, err := d.operate(ctx, f.Object, f.RequestID, func(ctx context.Context, tx *transaction) (done, error) {
+	err := d.Update(ctx, f.Object, f.RequestID, func(ctx context.Context, upd Tx) error {
+		tx := upd.tx
 		t, err := tx.o.fileTable(ctx)
 		if err != nil {
-			return done{}, err
+			return err
 		}
 		was, has := t.all.Get(f.Name)
 		if !has {
-			return done{}, noSuchFile(f.Name)
+			return noSuchFile(f.Name)
 		}
 		if err := matches("file", f.Name, f.IfMatch, was.Hash, has); err != nil {
-			return done{}, err
+			return err
 		}
-		return done{"file deleted", map[string]any{"name": f.Name, "size": was.Size, "hash": was.Hash}}, tx.DeleteFile(ctx, f.Name)
+		if err := tx.DeleteFile(ctx, f.Name); err != nil {
+			return err
+		}
+		return upd.Audit("file deleted", map[string]any{"name": f.Name, "size": was.Size, "hash": was.Hash})
 	})
 	return err
 }

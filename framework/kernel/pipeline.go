@@ -271,13 +271,13 @@ func sizeOfAll(list []*pending) (n int) {
 func sizeOf(c *storage.Commit) int {
 	n := 128
 	for i := range c.State {
-		n += changeOverhead + len(c.State[i].Key) + len(c.State[i].Value)
+		n += ChangeOverhead + len(c.State[i].Key) + len(c.State[i].Value)
 	}
 	for i := range c.Entries {
-		n += changeOverhead + len(c.Entries[i].Message) + len(c.Entries[i].Fields)
+		n += ChangeOverhead + len(c.Entries[i].Message) + len(c.Entries[i].Fields)
 	}
 	for i := range c.Files {
-		n += changeOverhead + len(c.Files[i].Name) + len(c.Files[i].Type)
+		n += ChangeOverhead + len(c.Files[i].Name) + len(c.Files[i].Type)
 	}
 	if c.Version != nil {
 		n += 256 + len(c.Version.Text)

@@ -77,10 +77,10 @@ func (s *Scratch) PutUpload(context.Context, string, string, model.Uploaded) (st
 
 // NextJob takes out the first job that is due until a time; tests run them.
 func (s *Scratch) NextJob(until time.Time) (next jobs.Job, ok bool) {
-	s.o.live.eachJob(func(j jobs.Job) bool {
+	for j := range s.o.live.jobs().All() {
 		next, ok = j, !j.GaveUp && !j.Due.After(until)
-		return false
-	})
+		break
+	}
 	if !ok {
 		return next, false
 	}

@@ -51,10 +51,10 @@ type transaction struct {
 
 var _ model.Object = (*transaction)(nil)
 
-// changeOverhead is what a change of a key, a log entry or a change of a file counts
+// ChangeOverhead is what a change of a key, a log entry or a change of a file counts
 // beside its own bytes of Limits.Staged, and of a commit: storage takes some
 // microseconds for each, however short.
-const changeOverhead = 256
+const ChangeOverhead = 256
 
 // keyOverhead is what a key counts of Limits.State beside its own bytes and those
 // of its value: about what it takes in memory.
@@ -107,7 +107,7 @@ func (tx *transaction) Range(prefix, after string, reverse bool, yield func(key 
 
 // Log implements model.Object.
 func (tx *transaction) Log(level storage.Level, message string, fields []byte) error {
-	if err := tx.charge(len(message) + len(fields) + changeOverhead); err != nil {
+	if err := tx.charge(len(message) + len(fields) + ChangeOverhead); err != nil {
 		return err
 	}
 	return tx.append(level, message, fields)
@@ -148,7 +148,7 @@ func (tx *transaction) append(level storage.Level, message string, fields []byte
 // of the call replaces the value of the earlier one.
 func (tx *transaction) chargeKey(key string, value, old []byte, first bool) error {
 	if first {
-		return tx.charge(len(key) + len(value) + changeOverhead)
+		return tx.charge(len(key) + len(value) + ChangeOverhead)
 	}
 	return tx.charge(len(value) - len(old))
 }
@@ -156,14 +156,14 @@ func (tx *transaction) chargeKey(key string, value, old []byte, first bool) erro
 func (tx *transaction) charge(n int) error {
 	tx.staged += n
 	if limit := tx.o.d.Limits.Staged; tx.staged > limit {
-		return errs.New(errs.Limit, "staged_limit", "The call would write more than %d bytes, with %d for each change.", limit, changeOverhead)
+		return errs.New(errs.Limit, "staged_limit", "The call would write more than %d bytes, with %d for each change.", limit, ChangeOverhead)
 	}
 	return nil
 }
 
 // save commits what the station itself has changed between two calls, or takes it back.
 func (tx *transaction) save() (*pending, error) {
-	p, err := tx.o.commit(tx, "", 0)
+	p, err := tx.o.commit(tx, tx.requestID, tx.source)
 	if err != nil {
 		tx.undo()
 		return tx.o.latest, err

@@ -74,15 +74,15 @@ func (d *Dispatcher) try(ctx context.Context, t Trial, files bool) *model.Tried 
 // that calls no function.
 func (t *trial) jobCall(ctx context.Context, of *Trial) (model.Call, error) {
 	var found *jobs.Job
-	_, err := t.runs.between(ctx, of.Call.Object, true, func(ctx context.Context, o *object) (*pending, error) {
-		p, err := o.plan(ctx) // a draft may have other schedules
-		o.live.eachJob(func(j jobs.Job) bool {
+	err := t.runs.Update(ctx, of.Call.Object, "", func(ctx context.Context, tx Tx) error {
+		err := tx.PlanSchedules(ctx) // a draft may have other schedules
+		for j := range tx.Jobs().All() {
 			if j.Name == of.Job || j.Does() == of.Job {
 				found = &j
+				break
 			}
-			return found == nil
-		})
-		return p, err
+		}
+		return err
 	})
 	switch {
 	case err != nil:

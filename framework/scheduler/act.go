@@ -53,7 +53,7 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 	if !s.Here(object) {
 		return false, away
 	}
-	due, err := s.Dispatch.DueJobs(ctx, object)
+	due, err := s.DueJobs(ctx, object)
 	if err != nil {
 		s.Log.Debug("jobs wait", "object", object, "error", err)
 		if errs.Is(err, errs.Timeout) { // behind the write lock, which is no reason to back off
@@ -146,13 +146,13 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 	return done
 }
 
-// record stores the result of an attempt with dispatch.Dispatcher.ChangeJob. Without it the attempt would be repeated,
+// record stores the result of an attempt with ChangeJob. Without it the attempt would be repeated,
 // so it retries while the object is locked or busy or its storage is down. It tries once even if ctx has ended.
 func (s *Scheduler) record(
 	ctx context.Context, object id.Object, j *jobs.Job, change func(jobs.Job) (*jobs.Job, storage.Entry),
 ) (found bool, err error) {
 	for {
-		found, err = s.Dispatch.ChangeJob(context.WithoutCancel(ctx), object, j, change)
+		found, err = s.ChangeJob(context.WithoutCancel(ctx), object, j, change)
 		if !isTemporary(err) || ctx.Err() != nil || !s.Here(object) {
 			return found, err
 		}
@@ -181,8 +181,8 @@ func (s *Scheduler) call(ctx context.Context, c model.Call) error {
 	defer time.AfterFunc(newFor, old).Stop()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.Deadline = time.Now().Add(s.Dispatch.Limits.MaxTime) // waiting included: the script has the time of a call
-	_, err := s.Dispatch.Invoke(ctx, c)
+	c.Deadline = time.Now().Add(s.Kernel.Limits.MaxTime) // waiting included: the script has the time of a call
+	_, err := s.Kernel.Invoke(ctx, c)
 	if failed := s.notes.end(c.Object, c.Job.Key); failed != nil {
 		s.Log.Warn("the station cannot note that a job has ended", "object", c.Object, "job", c.Job.Name, "error", failed)
 	}
@@ -191,7 +191,7 @@ func (s *Scheduler) call(ctx context.Context, c model.Call) error {
 
 // interrupted notes in a job that the station was killed while it ran.
 func (s *Scheduler) interrupted(ctx context.Context, object id.Object, job *jobs.Job) progress {
-	_, err := s.Dispatch.ChangeJob(ctx, object, job, func(j jobs.Job) (*jobs.Job, storage.Entry) {
+	_, err := s.ChangeJob(ctx, object, job, func(j jobs.Job) (*jobs.Job, storage.Entry) {
 		next, note := j.Interrupted(time.Now()), storage.Entry{}
 		if next.Key() != job.Key() {
 			s.Log.Error("a job does not run for now, since the station was killed each time it ran", "object", object, "job", j.Name, "times", next.Killed)

@@ -116,7 +116,7 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 	}
 	var running sync.WaitGroup
 	running.Go(func() {
-		s.Run(t.Context(), scheduler.Options{Dispatch: d, Store: store, Here: func(id.Object) bool { return true }, Log: log})
+		s.Run(t.Context(), scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, Here: func(id.Object) bool { return true }, Log: log})
 	})
 	t.Cleanup(func() {
 		running.Wait()

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -33,7 +32,7 @@ type runs struct {
 
 // run is one run of a job.
 type run struct {
-	model.JobRun
+	JobRun
 	object id.Object
 	sends  bool // something leaves the station, which nobody can take back
 }
@@ -46,7 +45,7 @@ func (r *run) size() int { return runSize + len(r.Key) + len(r.Name) + len(r.Doe
 
 // begin notes that a job begins; end or drop must follow.
 func (r *runs) begin(object id.Object, j *jobs.Job, requestID string, sends bool) *run {
-	one := &run{object: object, sends: sends, JobRun: model.JobRun{
+	one := &run{object: object, sends: sends, JobRun: JobRun{
 		Key: j.RunKey(), Name: j.Name, Does: textutil.Clip(j.Does(), errorSize), Due: j.Due, Attempt: j.Attempt(), Began: time.Now(), RequestID: requestID,
 	}}
 	r.mu.Lock()
@@ -97,7 +96,7 @@ func (r *runs) forget(oldest *list.Element) {
 }
 
 // Runs gives the jobs of an object that run at this station, and how the last ones ended here, the newest first.
-func (s *Scheduler) Runs(object id.Object) (running, ended []model.JobRun) {
+func (s *Scheduler) Runs(object id.Object) (running, ended []JobRun) {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
 	for _, one := range s.runs.running[object] {
@@ -129,7 +128,7 @@ func (s *Scheduler) Sends(object id.Object, j jobs.Job) bool {
 }
 
 // Await waits until a run of a job has ended that began later than a time. ended is false if ctx ended before.
-func (s *Scheduler) Await(ctx context.Context, object id.Object, key string, since time.Time) (last model.JobRun, ended bool) {
+func (s *Scheduler) Await(ctx context.Context, object id.Object, key string, since time.Time) (last JobRun, ended bool) {
 	for {
 		s.runs.mu.Lock()
 		news := s.runs.news

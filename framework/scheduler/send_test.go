@@ -77,6 +77,7 @@ function GET() return tostring(state.get("worked")) end`
 // acting is an object that acts by itself, with what it sends through.
 type acting struct {
 	*kernel.Dispatcher
+	scheduler.Queue
 	source    kernel.Source
 	store     disk
 	scheduler *scheduler.Scheduler
@@ -107,14 +108,14 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.Run(ctx, scheduler.Options{Dispatch: d, Store: store, Here: func(id.Object) bool { return true }, Outgoing: sender, Notes: filepath.Join(t.TempDir(), "notes"), Log: log, Grace: time.Second})
+		s.Run(ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, Here: func(id.Object) bool { return true }, Outgoing: sender, Notes: filepath.Join(t.TempDir(), "notes"), Log: log, Grace: time.Second})
 	}()
 	stop := func() {
 		cancel()
 		<-ended
 	}
 	t.Cleanup(stop)
-	return acting{d, served, store, s, func(method string) string {
+	return acting{d, scheduler.Queue{Kernel: d}, served, store, s, func(method string) string {
 		r, err := d.Invoke(context.Background(), model.Call{Object: "a", Method: method})
 		if err != nil {
 			t.Fatal(err)

@@ -35,6 +35,7 @@ type Host struct {
 	Version string
 	Kernel  *kernel.Dispatcher
 	Sources *sources.Manager
+	Jobs    *scheduler.Admin
 	Cluster membership.Cluster
 	Store   Store
 	log     *slog.Logger
@@ -49,7 +50,6 @@ type Host struct {
 	plugins    Plugins
 	machine    *health.Machine
 	processors *health.Processors
-	failedJobs failedJobs
 	alerts     *alert.Alerts // nil if nobody wants any
 	monitor    *observe.Monitor
 	budget     *luahost.Budget

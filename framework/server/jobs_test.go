@@ -29,10 +29,10 @@ func TestJobs(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	b.Store = damaged{b.Store}
+	b.Jobs.Store = damaged{b.Store}
 	got := ""
 	for q := (storage.ObjectsQuery{Limit: 1}); ; {
-		page, more, err := b.Jobs(t.Context(), q)
+		page, more, err := b.Jobs.Summaries(t.Context(), q)
 		if err != nil || len(page) != 1 {
 			t.Fatal(page, err)
 		}

@@ -97,6 +97,15 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 		h.Cluster = &membership.Member{Local: local, Node: h.node, Replicator: h.copies, MaxCallTime: h.Kernel.Limits.MaxTime}
 	}
 	h.Sources = sources.New(p)
+	h.Jobs = &scheduler.Admin{
+		Queue:     scheduler.Queue{Kernel: h.Kernel},
+		Scheduler: h.scheduler,
+		Store:     store,
+		InService: h.Sources.CheckInService,
+		Elsewhere: h.Cluster.Elsewhere,
+		HasLeader: h.Cluster.HasLeader,
+		Disabled:  h.outgoing.Off,
+	}
 	h.Reader = logs.New(store, h.Sources)
 	if err := h.Sources.Open(ctx); err != nil {
 		h.Close()
@@ -116,7 +125,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 func (h *Host) act(ctx context.Context) {
 	ctx, stop := context.WithCancel(ctx)
 	done := make(chan struct{})
-	o := scheduler.Options{Dispatch: h.Kernel, Store: h.Store, Here: h.Cluster.IsHome, Outgoing: h.outgoing, Log: h.log, Grace: settleTime / 2}
+	o := scheduler.Options{Queue: h.Jobs.Queue, Store: h.Store, Here: h.Cluster.IsHome, Outgoing: h.outgoing, Log: h.log, Grace: settleTime / 2}
 	if h.data != "" {
 		o.Notes = filepath.Join(h.data, "running-jobs")
 	}

@@ -130,18 +130,18 @@ func (h *Host) errorReason(now time.Time, object id.Object, version uint64, e *s
 
 // jobReasons names objects with jobs that failed permanently.
 func (h *Host) jobReasons(ctx context.Context) (all []health.Reason) {
-	list, err := h.failedJobs.list(ctx, h)
+	list, err := h.Jobs.FailedJobs(ctx)
 	if err != nil { // storage is not well then, which is a reason of its own
 		h.log.Debug("not all failed jobs are known", "error", err)
 	}
 	for object, seen := range list {
 		many, them := "A job", "it"
-		if seen.failed > 1 {
-			many, them = fmt.Sprintf("%d jobs", seen.failed), "them"
+		if seen.Count > 1 {
+			many, them = fmt.Sprintf("%d jobs", seen.Count), "them"
 		}
 		all = append(all, health.Reason{
-			Kind: health.ReasonJobs, Grade: health.Bad, Object: object, Since: seen.since, Weight: uint64(seen.failed),
-			Problem: fmt.Sprintf("%s of %s failed permanently, the last one: %s: %s", many, object, seen.what, health.Ended(seen.why)),
+			Kind: health.ReasonJobs, Grade: health.Bad, Object: object, Since: seen.Since, Weight: uint64(seen.Count),
+			Problem: fmt.Sprintf("%s of %s failed permanently, the last one: %s: %s", many, object, seen.Title, health.Ended(seen.Error)),
 			Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to forget %s.", object, them),
 		})
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -220,7 +221,7 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *examiner, open
 				if err := o.relinkOne(ctx, s); err != nil { // the modules are those of this station
 					return err
 				}
-				done.Jobs, done.Schedules, err = o.Dispatch.HeldJobs(ctx, object)
+				done.Jobs, done.Schedules, err = scheduler.Queue{Kernel: o.Dispatch}.PausedJobs(ctx, object)
 			}
 			return err
 		})

@@ -140,7 +140,7 @@ func (s *station) start() {
 	s.connect()
 	r.tasks.Go(func() { r.registry.Run(r.ctx) })
 	r.tasks.Go(func() {
-		acts.Run(r.ctx, scheduler.Options{Dispatch: r.dispatch, Store: disk{r.storage, r}, Here: r.isHome, Log: log})
+		acts.Run(r.ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: r.dispatch}, Store: disk{r.storage, r}, Here: r.isHome, Log: log})
 	})
 	r.tasks.Go(func() {
 		if err := r.copies.Run(r.ctx); err != nil && s.now() == r { // else its storage is gone

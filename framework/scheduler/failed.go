@@ -1,4 +1,4 @@
-package server
+package scheduler
 
 import (
 	"context"
@@ -19,39 +19,49 @@ const (
 	// Between two scans is a pause of scanPause, or of scanShare times what the last one took if that is more.
 	scanPause = time.Second
 	scanShare = 100
+	// maxQuoted limits the title and the error of a failed job, in bytes.
+	maxQuoted = 300
 )
 
-// failedJobs knows which objects have jobs that failed permanently. It reads these from storage, and again only if the object has
+// failedScan knows which objects have jobs that failed permanently. It reads these from storage, and again only if the object has
 // changed since. So it wakes no object.
-type failedJobs struct {
+type failedScan struct {
 	mu     sync.Mutex
 	next   time.Time // when to scan again
 	after  id.Object // where the next scan begins
-	before map[id.Object]jobsSeen
-	now    map[id.Object]jobsSeen // what the present round has found, up to after
-	found  map[id.Object]jobsSeen // of all these, those with failed jobs; never changed
+	before map[id.Object]FailedJobs
+	now    map[id.Object]FailedJobs // what the present round has found, up to after
+	found  map[id.Object]FailedJobs // of all these, those with failed jobs; never changed
 }
 
-// jobsSeen is what an object had at a commit.
-type jobsSeen struct {
-	incarnation, sequence uint64
+// FailedJobs summarizes the jobs of an object that failed permanently.
+type FailedJobs struct {
+	Count int
+	Since time.Time // when the first one failed
+	Title string    // of the last one; redacted and shortened
+	Error string    // of the last one; shortened
 
-	failed    int       // jobs
-	since     time.Time // when the first of them failed
-	what, why string    // of the last one
+	incarnation, sequence uint64 // the commit that was scanned
+}
+
+// FailedJobs returns the objects that run here and have jobs that failed permanently. It scans incrementally, so the
+// result may lag, and is partial after an error. The caller must not modify it.
+func (a *Admin) FailedJobs(ctx context.Context) (map[id.Object]FailedJobs, error) {
+	return a.failed.list(ctx, a)
 }
 
 // list gives the objects with failed jobs, as far as they have been scanned.
-func (f *failedJobs) list(ctx context.Context, h *Host) (map[id.Object]jobsSeen, error) {
+func (f *failedScan) list(ctx context.Context, a *Admin) (map[id.Object]FailedJobs, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	var err error
 	if began := time.Now(); !began.Before(f.next) {
-		err = f.scan(ctx, h)
-		f.found = map[id.Object]jobsSeen{}
-		for _, seen := range []map[id.Object]jobsSeen{f.before, f.now} {
+		err = f.scan(ctx, a)
+		f.found = map[id.Object]FailedJobs{}
+		for _, seen := range []map[id.Object]FailedJobs{f.before, f.now} {
 			for object, s := range seen {
-				if f.found[object] = s; s.failed == 0 {
+				f.found[object] = s
+				if s.Count == 0 {
 					delete(f.found, object)
 				}
 			}
@@ -62,13 +72,13 @@ func (f *failedJobs) list(ctx context.Context, h *Host) (map[id.Object]jobsSeen,
 }
 
 // scan looks at the objects behind f.after, until there are no others or its time is over.
-func (f *failedJobs) scan(ctx context.Context, h *Host) error {
+func (f *failedScan) scan(ctx context.Context, a *Admin) error {
 	end := time.Now().Add(scanTime)
 	if f.now == nil {
-		f.now = map[id.Object]jobsSeen{}
+		f.now = map[id.Object]FailedJobs{}
 	}
 	for {
-		page, err := h.Store.Objects(ctx, storage.ObjectsQuery{After: f.after, Limit: storage.MaxPage})
+		page, err := a.Store.Objects(ctx, storage.ObjectsQuery{After: f.after, Limit: storage.MaxPage})
 		if err != nil {
 			return err
 		}
@@ -76,7 +86,7 @@ func (f *failedJobs) scan(ctx context.Context, h *Host) error {
 			if time.Now().After(end) {
 				return nil
 			}
-			if err := f.look(ctx, h, &page[i]); err != nil {
+			if err := f.scanObject(ctx, a, &page[i]); err != nil {
 				return err
 			}
 			f.after = page[i].Object
@@ -88,19 +98,20 @@ func (f *failedJobs) scan(ctx context.Context, h *Host) error {
 	}
 }
 
-// look reads the failed jobs of an object that runs here, unless it has not changed.
-func (f *failedJobs) look(ctx context.Context, h *Host, o *storage.ObjectInfo) error {
-	if o.Due <= storage.Held || h.Cluster.Elsewhere(o.Object) != "" || h.Sources.CheckInService(o.Object) != nil {
+// scanObject reads the failed jobs of an object that runs here, unless it has not changed.
+func (f *failedScan) scanObject(ctx context.Context, a *Admin, o *storage.ObjectInfo) error {
+	if o.Due <= storage.Held || a.Elsewhere(o.Object) != "" || a.InService(o.Object) != nil {
 		return nil //nolint:nilerr // no job of such an object runs
 	}
 	seen := f.before[o.Object]
 	if seen.incarnation != o.Incarnation || seen.sequence != o.Sequence {
-		seen = jobsSeen{incarnation: o.Incarnation, sequence: o.Sequence}
-		err := h.eachFailedJob(ctx, o.Object, func(j *jobs.Job) {
-			if seen.failed++; seen.failed == 1 {
-				seen.since = j.Due
+		seen = FailedJobs{incarnation: o.Incarnation, sequence: o.Sequence}
+		err := a.eachFailedJob(ctx, o.Object, func(j *jobs.Job) {
+			seen.Count++
+			if seen.Count == 1 {
+				seen.Since = j.Due
 			}
-			seen.what, seen.why = quotedTitle(j), textutil.Clip(j.Error, maxQuoted)
+			seen.Title, seen.Error = quotedTitle(j), textutil.Clip(j.Error, maxQuoted)
 		})
 		if errs.Is(err, errs.Corrupt) { // its calls say so, and it must not hide the others
 			err = nil

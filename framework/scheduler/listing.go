@@ -1,4 +1,4 @@
-package model
+package scheduler
 
 import (
 	"encoding/json"

@@ -6,11 +6,12 @@ import (
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
 // An order is about one job, and never about another one than people mean.
-func TestSteerJob(t *testing.T) {
+func TestManageJob(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.put(t, "a", `
 function POST(request) schedule.after(3600, request.run, nil, { name = request.name, retries = 0 }) end
@@ -28,9 +29,9 @@ function broken() error("no") end`)
 	schedule("three", "other")
 	schedule("bad", "broken")
 	sending := ""
-	steer := func(action model.JobAction, name, job string, kind errs.Kind) {
+	steer := func(action scheduler.JobAction, name, job string, kind errs.Kind) {
 		t.Helper()
-		j, err := s.SteerJob(t.Context(), model.JobOrder{Object: "a", Action: action, Name: name}, func(j jobs.Job) bool { return j.Name == sending })
+		j, err := s.ManageJob(t.Context(), scheduler.JobOrder{Object: "a", Action: action, Name: name}, func(j jobs.Job) bool { return j.Name == sending })
 		if job != "" && (err != nil || j.Name != job) {
 			t.Errorf("%s %s: the job %q, %v; want %q", action, name, j.Name, err, job)
 		}
@@ -38,30 +39,30 @@ function broken() error("no") end`)
 			t.Errorf("%s %s: %v, want %v", action, name, err, kind)
 		}
 	}
-	steer(model.RunJob, "work", "", errs.Conflict) // which of the two?
-	steer(model.RunJob, "nobody", "", errs.NotFound)
-	steer(model.RetryJob, "one", "", errs.Conflict)
+	steer(scheduler.RunJob, "work", "", errs.Conflict) // which of the two?
+	steer(scheduler.RunJob, "nobody", "", errs.NotFound)
+	steer(scheduler.RetryJob, "one", "", errs.Conflict)
 	sending = "one"
-	steer(model.RunJob, "one", "", errs.Conflict)
-	steer(model.CancelJob, "one", "", errs.Conflict)
+	steer(scheduler.RunJob, "one", "", errs.Conflict)
+	steer(scheduler.CancelJob, "one", "", errs.Conflict)
 	sending = ""
-	steer(model.CancelJob, "one", "one", 0)
-	steer(model.CancelJob, "one", "", errs.NotFound)
-	steer(model.RunJob, "work", "two", 0)
-	steer(model.RunJob, "other", "three", 0)
-	steer(model.RunJob, "bad", "bad", 0)
+	steer(scheduler.CancelJob, "one", "one", 0)
+	steer(scheduler.CancelJob, "one", "", errs.NotFound)
+	steer(scheduler.RunJob, "work", "two", 0)
+	steer(scheduler.RunJob, "other", "three", 0)
+	steer(scheduler.RunJob, "bad", "bad", 0)
 	if ran := s.runDue(t, "a"); len(ran) != 3 {
 		t.Errorf("ran %q", ran)
 	}
-	steer(model.RunJob, "bad", "", errs.Conflict) // it has failed permanently
+	steer(scheduler.RunJob, "bad", "", errs.Conflict) // it has failed permanently
 	schedule("bad", "work")
-	steer(model.RetryJob, "bad", "", errs.Conflict) // the job with this name is waiting
-	steer(model.CancelJob, "bad", "bad", 0)
-	steer(model.RetryJob, "broken", "", errs.NotFound) // the newer job has replaced the failed one
+	steer(scheduler.RetryJob, "bad", "", errs.Conflict) // the job with this name is waiting
+	steer(scheduler.CancelJob, "bad", "bad", 0)
+	steer(scheduler.RetryJob, "broken", "", errs.NotFound) // the newer job has replaced the failed one
 	schedule("bad", "broken")
-	steer(model.RunJob, "bad", "bad", 0)
+	steer(scheduler.RunJob, "bad", "bad", 0)
 	s.runDue(t, "a")
-	steer(model.RetryJob, "broken", "bad", 0)
+	steer(scheduler.RetryJob, "broken", "bad", 0)
 	if ran := s.runDue(t, "a"); len(ran) != 1 || ran[0] != "bad failed" {
 		t.Errorf("ran %q", ran)
 	}
@@ -85,8 +86,8 @@ function broken() error("no") end`)
 			t.Errorf("%d jobs are cancelled, %v; want %d", n, err, want)
 		}
 	}
-	order := model.JobOrder{Object: "a", Action: model.CancelJob, Name: "later"}
-	if _, err := s.SteerJob(t.Context(), order, func(jobs.Job) bool { return false }); err != nil {
+	order := scheduler.JobOrder{Object: "a", Action: scheduler.CancelJob, Name: "later"}
+	if _, err := s.ManageJob(t.Context(), order, func(jobs.Job) bool { return false }); err != nil {
 		t.Errorf("the job that waits: %v", err)
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package scheduler
 
 import (
 	"context"
@@ -25,9 +25,9 @@ func (s *hanging) Objects(context.Context, storage.ObjectsQuery) ([]storage.Obje
 func TestFailedJobsAfterAHang(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &hanging{}
-		h := &Host{Store: s}
+		a := &Admin{Store: s}
 		for range 2 {
-			if _, err := h.failedJobs.list(t.Context(), h); err != nil {
+			if _, err := a.FailedJobs(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Minute)

@@ -1,0 +1,94 @@
+package kernel
+
+import (
+	"context"
+	"encoding/json"
+	"maps"
+
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Update runs fn between two calls of an object and commits its changes, or discards them if fn returns an error. It is
+// how features change an object without a script. Update waits in the mailbox like a call that writes, has the time
+// limit of a call, and returns once everything that fn has read or written is durable. requestID may be empty.
+//
+// Errors are those of fn and of Invoke, except that an exceeded limit is errs.TooLarge: no script is at fault.
+func (d *Dispatcher) Update(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) error {
+	_, err := d.update(ctx, name, requestID, fn)
+	return err
+}
+
+// update is Update. wrote reports whether the change is or may be stored, even if there is an error.
+func (d *Dispatcher) update(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) (wrote bool, err error) {
+	t, err := d.between(ctx, name, true, func(ctx context.Context, o *object) (*pending, error) {
+		tx := &transaction{o: o, requestID: requestID}
+		if err := fn(ctx, Tx{tx}); err != nil {
+			tx.undo()
+			return o.latest, ofRequest(err)
+		}
+		if tx.empty() && !tx.redue {
+			return o.latest, nil
+		}
+		return tx.save()
+	})
+	return t != nil && t.wrote && (err == nil || !t.gate.refused()), err
+}
+
+// ofRequest turns the error of a script's limit into that of a request that is too large.
+func ofRequest(err error) error {
+	if !errs.Is(err, errs.Limit) {
+		return err
+	}
+	e := errs.From(err)
+	return errs.New(errs.TooLarge, e.CodeOf(), "%s", e.Text())
+}
+
+// Tx is the transaction of an Update. It is valid only until the function that received it returns.
+type Tx struct{ tx *transaction }
+
+// Get returns the value of a key, which may be a reserved one. The caller must not modify the value.
+func (t Tx) Get(key string) ([]byte, bool) { return t.tx.Get(key) }
+
+// Set stores a value, which must be canonical JSON. It returns an error if the state or the commit would be too large.
+func (t Tx) Set(key string, value []byte) error { return t.tx.Set(key, value) }
+
+// Delete removes a key, which need not exist. It returns an error if the commit would be too large.
+func (t Tx) Delete(key string) error { return t.tx.Delete(key) }
+
+// Log adds an entry to the object's log. fields is a JSON object or nil.
+func (t Tx) Log(level storage.Level, message string, fields []byte) error {
+	return t.tx.append(level, message, fields)
+}
+
+// Audit logs a change that an operator has made.
+func (t Tx) Audit(message string, fields map[string]any) error {
+	all := map[string]any{"by": "operator"}
+	maps.Copy(all, fields)
+	encoded, err := json.Marshal(all)
+	if err != nil {
+		return errs.Wrap(errs.Internal, "kernel.Audit", err, "")
+	}
+	return t.Log(storage.Info, message, encoded)
+}
+
+// Jobs returns the object's jobs. Do not change them during an iteration.
+func (t Tx) Jobs() jobs.Table { return t.tx.live().jobs() }
+
+// PutJob stores a job under its key. It is exempt from the size limits, so that a full object can still run its jobs.
+func (t Tx) PutJob(j *jobs.Job) { t.tx.keep(j) }
+
+// DeleteJob removes the job with a key. Like PutJob, it is exempt from the size limits.
+func (t Tx) DeleteJob(key string) { t.tx.drop(key) }
+
+// JobsPaused reports whether the object runs no jobs because it was imported and has not been resumed.
+func (t Tx) JobsPaused() bool { return t.tx.live().info.Due == storage.Held }
+
+// ResumeJobs stores the time when the first job is due, if storage has another. This ends a pause.
+func (t Tx) ResumeJobs() { t.tx.redue = t.tx.live().info.Due != t.Jobs().FirstDue() }
+
+// PlanSchedules makes the object's schedules match those that its script declares, which may load the script. It makes
+// a commit of its own, so call it before any change.
+func (t Tx) PlanSchedules(ctx context.Context) error { return t.tx.o.plan(ctx) }

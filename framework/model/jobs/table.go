@@ -1,0 +1,103 @@
+package jobs
+
+import (
+	"iter"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Table yields the reserved keys of an object and their values, in key order. That puts waiting jobs first, in the order
+// in which they are due, and failed jobs after them.
+type Table iter.Seq2[string, []byte]
+
+// All yields the jobs in the table. It skips keys that are damaged or are not jobs.
+func (t Table) All() iter.Seq[Job] {
+	return func(yield func(Job) bool) {
+		for key, value := range t {
+			if j, ok := Parse(key, value); ok && !yield(j) {
+				return
+			}
+		}
+	}
+}
+
+// FirstDue returns the DueOf the first key, or 0 if the table is empty.
+func (t Table) FirstDue() uint64 {
+	for key := range t {
+		return DueOf(key)
+	}
+	return 0
+}
+
+// KeysOf returns the keys of the waiting and failed jobs that have a name and run once.
+func (t Table) KeysOf(name string) (keys []string) {
+	for key := range t {
+		if other, ok := NameOf(key); ok && other == name {
+			keys = append(keys, key)
+		}
+	}
+	return keys
+}
+
+// KeysByName returns KeysOf for all names.
+func (t Table) KeysByName() map[string][]string {
+	named := map[string][]string{}
+	for key := range t {
+		if name, ok := NameOf(key); ok {
+			named[name] = append(named[name], key)
+		}
+	}
+	return named
+}
+
+// Replaced returns the keys of jobs for which the table has a newer job with the same name. Scheduling a job removes its
+// predecessor, but merging the changes of two stations can bring two together. get returns the value of a key.
+func (t Table) Replaced(get func(key string) ([]byte, bool)) (replaced []string) {
+	idOf := func(key string) string {
+		value, _ := get(key)
+		j, _ := Parse(key, value)
+		return j.ID // a UUIDv7, which sorts by the time when the job was scheduled
+	}
+	for _, keys := range t.KeysByName() {
+		slices.SortStableFunc(keys, func(a, b string) int { return strings.Compare(idOf(b), idOf(a)) })
+		replaced = append(replaced, keys[1:]...)
+	}
+	return replaced
+}
+
+// Plan returns the changes that make the table's schedules match the declared ones. A schedule that is already there
+// keeps its due time, unless the clock has been set back since it was planned.
+func (t Table) Plan(declared []Schedule, now time.Time) (remove []string, add []Job) {
+	missing := map[string]*Schedule{}
+	for i := range declared {
+		missing[declared[i].Name()] = &declared[i]
+	}
+	for key, value := range t {
+		if !IsSchedule(key) && key < FailedPrefix { // other jobs may be many and large, so do not parse them
+			continue
+		}
+		switch j, _ := Parse(key, value); {
+		case j.Schedule == nil:
+		case missing[j.Name] == nil, j.PlannedAhead(now):
+			remove = append(remove, j.Key())
+		default:
+			delete(missing, j.Name)
+		}
+	}
+	for name, s := range missing {
+		add = append(add, Job{Name: name, Schedule: s, Run: s.Run, Due: s.Next(now)})
+	}
+	return remove, add
+}
+
+// Lookup returns the job that get finds under a key, if it has the given RunKey. The key alone does not identify a job:
+// a newer one with the same name and time has the same key.
+func Lookup(get func(key string) ([]byte, bool), key, runKey string) (j Job, found bool) {
+	value, stored := get(key)
+	if !stored {
+		return j, false
+	}
+	j, ok := Parse(key, value)
+	return j, ok && j.RunKey() == runKey
+}

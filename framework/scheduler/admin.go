@@ -1,0 +1,228 @@
+package scheduler
+
+import (
+	"context"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// Admin lists and manages jobs for operators. All exported fields are required. It is safe for concurrent use.
+type Admin struct {
+	Queue     Queue
+	Scheduler *Scheduler
+	Store     Store
+	// InService returns the reason why an object is not in service, or nil.
+	InService func(id.Object) error
+	// Elsewhere returns the station that runs an object, or an empty id if this station does.
+	Elsewhere func(id.Object) id.Station
+	// HasLeader reports whether the cluster has a leader. Jobs do not run without one.
+	HasLeader func() bool
+	// Disabled is set if the station was started with no_jobs.
+	Disabled bool
+
+	failed failedScan
+}
+
+// Store is the part of the storage from which jobs are listed.
+type Store interface {
+	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
+	State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error)
+}
+
+// Summaries returns a page of the objects that have jobs, and whether more follow. It reads storage, which has all
+// objects of a cluster. Only After and Limit of q are used.
+func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []JobsOf, more bool, err error) {
+	limit := q.Limit
+	for q.Limit = storage.MaxPage; ; {
+		page, err := a.Store.Objects(ctx, q)
+		if err != nil {
+			return nil, false, err
+		}
+		for i := range page {
+			if q.After = page[i].Object; page[i].Due == 0 {
+				continue
+			}
+			if len(list) == limit {
+				return list, true, nil
+			}
+			o, err := a.jobsOf(ctx, &page[i])
+			damaged := errs.Is(err, errs.Corrupt) // which must not hide the others
+			if damaged {
+				o.State, o.Why, o.Next = JobsStopped, errs.From(err).Text(), time.Time{}
+			} else if err != nil {
+				return nil, false, err
+			}
+			if damaged || o.Waiting+o.Failed > 0 { // people may have cancelled all jobs of an import
+				list = append(list, o.JobsOf)
+			}
+		}
+		if len(page) < q.Limit {
+			return list, false, nil
+		}
+	}
+}
+
+// NoJobs says why no job runs at this station, whatever its object; empty if jobs run.
+func (a *Admin) NoJobs() string {
+	switch {
+	case a.Disabled:
+		return "No job runs, and no request or mail leaves, since the station was started with no_jobs."
+	case !a.HasLeader():
+		return "No job runs as long as this station hears of no leader of its cluster."
+	}
+	return ""
+}
+
+// ObjectJobs lists the jobs of an object that runs here. It asks storage and not the object, so that one whose calls hang answers too.
+func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, error) {
+	if err := a.InService(object); err != nil {
+		return JobList{}, err
+	}
+	info, err := a.Queue.Kernel.Info(ctx, object)
+	if err != nil {
+		return JobList{}, err
+	}
+	l, err := a.jobsOf(ctx, &info)
+	if err != nil {
+		return l, err
+	}
+	running, ended := a.Scheduler.Runs(object)
+	l.Ends = ended
+	for i := range l.Jobs {
+		j := &l.Jobs[i]
+		if at := slices.IndexFunc(running, func(r JobRun) bool { return r.Key == j.Key }); at >= 0 {
+			j.State, j.Due = JobRunning, running[at].Due
+		}
+	}
+	slices.SortStableFunc(l.Jobs, func(x, y ListedJob) int { return x.State.Rank() - y.State.Rank() })
+	return l, nil
+}
+
+// jobsOf reads the jobs of an object: those that wait, then those that failed permanently.
+func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList, err error) {
+	l.JobsOf = JobsOf{Object: info.Object, State: JobsWaiting}
+	add := func(j *jobs.Job) {
+		if l.Jobs = append(l.Jobs, listed(j)); j.Error == "" {
+			return
+		}
+		l.State, l.Why = JobsFailing, title(j)+": "+j.Error
+	}
+	l.More, err = a.eachJob(ctx, storage.StateQuery{Object: info.Object, Prefix: jobs.Reserved, Limit: MaxListed}, func(j *jobs.Job) bool {
+		if !j.GaveUp {
+			if l.Waiting++; l.Next.IsZero() {
+				l.Next = j.Due
+			}
+			if j.Error != "" {
+				l.Retried++
+			}
+			add(j)
+		}
+		return !j.GaveUp
+	})
+	if err != nil {
+		return l, err
+	}
+	err = a.eachFailedJob(ctx, info.Object, func(j *jobs.Job) {
+		l.Failed++
+		if l.Failed > MaxListed {
+			l.More = true
+			return
+		}
+		add(j)
+	})
+	if stopped := a.InService(info.Object); stopped != nil {
+		l.State, l.Why, l.Next = JobsStopped, errs.From(stopped).Text(), time.Time{}
+	} else if info.Due == storage.Held {
+		l.State, l.Why, l.Next = JobsStopped, errs.From(errPaused(info.Object)).Text(), time.Time{}
+	}
+	return l, err
+}
+
+// title names a job for people.
+func title(j *jobs.Job) string {
+	if j.Name == j.ID { // the script gave it none
+		return j.Does()
+	}
+	return j.Name
+}
+
+// eachJob yields as many jobs as a query asks for, and says whether there are more.
+func (a *Admin) eachJob(ctx context.Context, q storage.StateQuery, yield func(*jobs.Job) bool) (more bool, err error) {
+	for left := q.Limit; left > 0; {
+		q.Limit = min(left, storage.MaxPage)
+		page, err := a.Store.State(ctx, q)
+		if err != nil {
+			return false, err
+		}
+		for _, row := range page.Items {
+			if j, ok := jobs.Parse(row.Key, row.Value); ok && !yield(&j) {
+				return false, nil
+			}
+		}
+		if q.After = page.Next; q.After == "" {
+			return false, nil
+		}
+		left -= len(page.Items)
+	}
+	return true, nil
+}
+
+// eachFailedJob yields all jobs of an object that failed permanently, in the order in which they failed.
+func (a *Admin) eachFailedJob(ctx context.Context, object id.Object, yield func(*jobs.Job)) error {
+	q := storage.StateQuery{Object: object, Prefix: jobs.FailedPrefix, Limit: math.MaxInt}
+	_, err := a.eachJob(ctx, q, func(j *jobs.Job) bool {
+		yield(j)
+		return true
+	})
+	return err
+}
+
+// shortPayload is how many bytes of a payload are listed.
+const shortPayload = 1 << 10
+
+func listed(j *jobs.Job) ListedJob {
+	l := ListedJob{State: JobWaiting, Key: j.RunKey(), Name: j.Name, Does: j.Does(), Due: j.Due, Failed: j.Failed, Error: j.Error}
+	if j.GaveUp {
+		l.State = JobFailed
+	}
+	if len(j.Payload) <= shortPayload {
+		l.Payload = j.Payload
+	}
+	return l
+}
+
+// ManageJob does with a job what people order. If it runs now, run says how it ended; that is nil if the job takes longer than a call may.
+func (a *Admin) ManageJob(ctx context.Context, order JobOrder) (run *JobRun, err error) {
+	runs := order.Action != CancelJob
+	if why := a.NoJobs(); why != "" && runs {
+		return nil, errs.New(errs.Conflict, "jobs_stopped", "%s", why)
+	}
+	began := time.Now()
+	j, err := a.Queue.ManageJob(ctx, order, func(j jobs.Job) bool { return a.Scheduler.Sends(order.Object, j) })
+	if err != nil || !runs {
+		return nil, err
+	}
+	a.Scheduler.Look(order.Object) // it may rest after jobs that could not run
+	ctx, cancel := context.WithTimeout(ctx, a.Queue.Kernel.Limits.Time)
+	defer cancel()
+	if ended, ok := a.Scheduler.Await(ctx, order.Object, j.RunKey(), began); ok {
+		run = &ended
+	}
+	return run, nil
+}
+
+// RetryJobs runs all jobs of an object now that have failed, and says how many.
+func (a *Admin) RetryJobs(ctx context.Context, object id.Object, requestID string) (n int, err error) {
+	if why := a.NoJobs(); why != "" {
+		return 0, errs.New(errs.Conflict, "jobs_stopped", "%s", why)
+	}
+	n, err = a.Queue.RetryJobs(ctx, object, requestID, func(j jobs.Job) bool { return a.Scheduler.Sends(object, j) })
+	a.Scheduler.Look(object) // it may rest after jobs that could not run
+	return n, err
+}

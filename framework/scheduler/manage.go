@@ -1,0 +1,208 @@
+package scheduler
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// ManageJob applies an operator's order to one job. It returns the job as it is scheduled now, or as it was before it was
+// cancelled. sending reports whether a job's request or email is being sent, which cannot be undone. It returns
+// errs.NotFound if there is no such job, and errs.Conflict if the order does not fit the job's state.
+func (q Queue) ManageJob(ctx context.Context, order JobOrder, sending func(jobs.Job) bool) (j jobs.Job, err error) {
+	err = q.Kernel.Update(ctx, order.Object, order.RequestID, func(_ context.Context, tx kernel.Tx) error {
+		removeReplaced(tx)
+		if j, err = findJob(tx.Jobs(), order); err != nil {
+			return err
+		}
+		switch {
+		case sending(j):
+			return errs.New(errs.Conflict, "other_job", "The job %q is sending at this moment: see what becomes of it.", j.Name)
+		case order.Action == CancelJob:
+			tx.DeleteJob(j.Key())
+			return tx.Audit("job cancelled", map[string]any{"job": j.Name})
+		case tx.JobsPaused():
+			return errPaused(order.Object)
+		}
+		j = reschedule(tx, j, time.Now())
+		return tx.Audit("job started", map[string]any{"job": j.Name})
+	})
+	return j, err
+}
+
+// removeReplaced keeps only the newest job of each name.
+func removeReplaced(tx kernel.Tx) {
+	for _, key := range tx.Jobs().Replaced(tx.Get) {
+		tx.DeleteJob(key)
+	}
+}
+
+// reschedule makes a waiting or failed job due at a time, and returns it.
+func reschedule(tx kernel.Tx, j jobs.Job, due time.Time) jobs.Job {
+	tx.DeleteJob(j.Key())
+	j = j.Now(due)
+	tx.PutJob(&j)
+	return j
+}
+
+func errPaused(object id.Object) error {
+	return errs.New(errs.Conflict, "jobs_stopped",
+		"The object %q was imported, and runs no job until you say \"station jobs resume %[1]s\".", object)
+}
+
+// findJob returns the job with the order's name, or else the only job whose function or request has that name.
+func findJob(table jobs.Table, order JobOrder) (jobs.Job, error) {
+	var calling []jobs.Job
+	wrongState := false
+	for j := range table.All() {
+		switch {
+		case j.Name != order.Name && j.Does() != order.Name:
+		case !order.Action.appliesTo(&j):
+			wrongState = true
+		case j.Name == order.Name:
+			return j, nil
+		default:
+			calling = append(calling, j)
+		}
+	}
+	switch {
+	case len(calling) == 1:
+		return calling[0], nil
+	case len(calling) > 1:
+		return jobs.Job{}, errs.New(errs.Conflict, "other_job",
+			"%d jobs do %q: give the name of one, as \"station jobs ls %s\" shows it.", len(calling), order.Name, order.Object)
+	case wrongState:
+		return jobs.Job{}, errs.New(errs.Conflict, "other_job", "%s", order.Action.refusal())
+	}
+	return jobs.Job{}, errs.New(errs.NotFound, "no_such_job",
+		"The object %q has no job %q; if it had one, that has run.", order.Object, order.Name)
+}
+
+// appliesTo reports whether the action is possible in the job's state.
+func (a JobAction) appliesTo(j *jobs.Job) bool {
+	switch a {
+	case CancelJob:
+		return j.Schedule == nil || j.GaveUp
+	case RetryJob:
+		return j.GaveUp
+	}
+	return !j.GaveUp
+}
+
+// refusal explains why the action does not apply to a job.
+func (a JobAction) refusal() string {
+	switch a {
+	case CancelJob:
+		return "This is a schedule of the script: remove it from object.schedules there."
+	case RetryJob:
+		return "This job has not failed permanently: run it."
+	}
+	return "This job failed permanently: retry it."
+}
+
+// RetryJobs makes all jobs due whose last attempt failed, except those that are sending. They run in the order in which
+// they were planned. It returns their number, and after an error the number so far.
+func (q Queue) RetryJobs(ctx context.Context, object id.Object, requestID string, sending func(jobs.Job) bool) (int, error) {
+	var due time.Time
+	return q.changeJobs(ctx, object, requestID, jobBatch{
+		message: "failed jobs started",
+		starts:  true,
+		selects: func(j jobs.Job) bool { return j.Error != "" && !sending(j) },
+		change: func(tx kernel.Tx, j jobs.Job) {
+			// Jobs that are due at the same time run in the order of their names, so each gets a time of its own.
+			due = due.Add(time.Microsecond)
+			if now := time.Now(); now.After(due) {
+				due = now
+			}
+			reschedule(tx, j, due)
+		},
+	})
+}
+
+// CancelFailedJobs removes all jobs that failed permanently. It returns their number, and after an error the number so far.
+func (q Queue) CancelFailedJobs(ctx context.Context, object id.Object, requestID string) (int, error) {
+	return q.changeJobs(ctx, object, requestID, jobBatch{
+		message: "failed jobs cancelled",
+		selects: func(j jobs.Job) bool { return j.GaveUp },
+		change:  func(tx kernel.Tx, j jobs.Job) { tx.DeleteJob(j.Key()) },
+	})
+}
+
+// jobBatch is an operator's change of many jobs.
+type jobBatch struct {
+	message string // for the object's log
+	starts  bool   // the change starts the jobs, which is an error while they are paused
+	selects func(jobs.Job) bool
+	change  func(kernel.Tx, jobs.Job)
+}
+
+// jobRef identifies a stored job without holding its payload.
+type jobRef struct {
+	key, runKey string
+	planned     time.Time
+}
+
+// changeJobs applies a batch to the jobs that it selects at the start, in the order in which they were planned. Failed
+// jobs can fill the whole state, so it uses as many commits as Limits.Staged requires.
+func (q Queue) changeJobs(ctx context.Context, object id.Object, requestID string, b jobBatch) (total int, err error) {
+	var left []jobRef
+	for first := true; first || len(left) > 0; first = false {
+		n := 0
+		err := q.Kernel.Update(ctx, object, requestID, func(_ context.Context, tx kernel.Tx) error {
+			if b.starts && tx.JobsPaused() {
+				return errPaused(object)
+			}
+			if first {
+				removeReplaced(tx)
+				left = selectJobs(tx.Jobs(), b.selects)
+			}
+			for size := 0; len(left) > 0 && size < q.Kernel.Limits.Staged; left = left[1:] {
+				ref := left[0]
+				if j, found := jobs.Lookup(tx.Get, ref.key, ref.runKey); found && b.selects(j) {
+					value, _ := tx.Get(ref.key)
+					size += len(value) + 2*(len(ref.key)+kernel.ChangeOverhead)
+					b.change(tx, j)
+					n++
+				}
+			}
+			return tx.Audit(b.message, map[string]any{"jobs": n})
+		})
+		if err != nil {
+			return total, err
+		}
+		total += n
+	}
+	return total, nil
+}
+
+// selectJobs returns the jobs that match, in the order in which they were planned.
+func selectJobs(table jobs.Table, matches func(jobs.Job) bool) (refs []jobRef) {
+	for j := range table.All() {
+		if matches(j) {
+			refs = append(refs, jobRef{j.Key(), j.RunKey(), j.Planned()})
+		}
+	}
+	slices.SortStableFunc(refs, func(a, b jobRef) int { return a.planned.Compare(b.planned) })
+	return refs
+}
+
+// ResumeJobs lets an imported object run its jobs. resumed is false if they were not paused.
+func (q Queue) ResumeJobs(ctx context.Context, object id.Object, requestID string) (resumed bool, err error) {
+	err = q.Kernel.Update(ctx, object, requestID, func(_ context.Context, tx kernel.Tx) error {
+		resumed = tx.JobsPaused()
+		if !resumed {
+			return nil
+		}
+		tx.ResumeJobs()
+		return tx.Audit("jobs resumed", nil)
+	})
+	if err == nil && resumed {
+		q.Kernel.Jobs.Look(object)
+	}
+	return resumed, err
+}
