@@ -4,6 +4,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -106,14 +107,22 @@ func TestTwoMachinesMeet(t *testing.T) {
 	a := found(t)
 	b := a.join()
 	a.until("it knows the station", a.reaches("station2"))
-	b.leaving.Store(true) // it answers nobody, as if it were cut off
+	// Cut b off in both directions: it accepts no connections while leaving, and cannot build a heartbeat without the session lock.
+	b.leaving.Store(true)
+	a.until("it loses the station", a.sees("station2", false))
+	b.sessions.mu.Lock()
+	reconnect := sync.OnceFunc(func() {
+		b.leaving.Store(false)
+		b.sessions.mu.Unlock()
+	})
+	defer reconnect()
 	c := b.copied()
 	c.start()
 	if err := c.AwaitHeartbeat(t.Context()); err != nil {
 		t.Fatalf("the second one is refused, though the first one does not answer: %v", err)
 	}
 	a.until("it takes the second one for the station", func() bool { return a.peer("station2").state().session == c.session() })
-	b.leaving.Store(false)
+	reconnect()
 	c.refusedFor(b)
 	a.until("the first one goes on", func() bool { return a.passes("station2") })
 }

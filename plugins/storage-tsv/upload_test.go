@@ -18,6 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // TestUploadFailures fails each operation of a WriteFile: nothing is left of it,
@@ -340,7 +341,7 @@ func TestSlowRemoval(t *testing.T) {
 	go func() { committed <- s.Commit(t.Context(), []storage.Commit{numbered("b", 1)})[0] }()
 	select {
 	case err = <-committed:
-	case <-time.After(5 * time.Second):
+	case <-time.After(testenv.Patience):
 		err = errors.New("the commit waits for the removal")
 	}
 	close(f.goOn)
