@@ -34,7 +34,7 @@ func TestDev(t *testing.T) {
 		version := map[syscall.Signal]string{syscall.SIGINT: `"version":1`, syscall.SIGKILL: `"version":2`}[end]
 		for _, url := range urls {
 			stationtest.Until(t, "the file is live at "+url, func() bool {
-				a := stationtest.Get(t.Context(), http.DefaultClient, url+"/objects/shared?source=true") // a call is answered by one of them for all
+				a := stationtest.Get(t.Context(), http.DefaultClient, url+"/api/objects/shared/source") // a call is answered by one of them for all
 				return strings.Contains(a.Body, end.String()) && strings.Contains(a.Body, version)
 			})
 		}

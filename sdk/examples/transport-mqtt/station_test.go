@@ -66,7 +66,7 @@ transport "mqtt" {
 	}{
 		{http.DefaultTransport, "POST", web + "/objects/counter", `200 {"count":1}<nil>`},
 		{mqtt, "POST", mail + "/objects/counter", `200 {"count":2}<nil>`},
-		{mqtt, "GET", mail + "/objects/counter?source=true", `200 {"count":2}<nil>`}, // visitors see no source
+		{mqtt, "GET", mail + "/api/objects/counter/source", `200 {"count":2}<nil>`}, // visitors see no source
 		{http.DefaultTransport, "GET", web + "/objects/counter", `200 {"count":2}<nil>`},
 	} {
 		if got := over(c.over, c.method, c.url, time.Minute); got != c.want {

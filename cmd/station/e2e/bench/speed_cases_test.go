@@ -169,7 +169,7 @@ func (r *report) large(t *testing.T, what string, n int) {
 	}
 	r.fact(t, fmt.Sprintf("rate of a counter with %s %s, over an empty one", stationtest.FormatCount(n), what), times(stationtest.Median(ratios)))
 	if what == "entries" {
-		r.measure(t, trial{what: fmt.Sprintf("read of the newest 100 of %s log entries", stationtest.FormatCount(n)), on: subjectOf(s), traffic: only("/objects/large?logs=true&limit=100", 16)})
+		r.measure(t, trial{what: fmt.Sprintf("read of the newest 100 of %s log entries", stationtest.FormatCount(n)), on: subjectOf(s), traffic: only("/api/objects/large/logs?limit=100", 16)})
 	}
 	s.Shutdown()
 }

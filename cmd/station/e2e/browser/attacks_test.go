@@ -74,8 +74,8 @@ func hostilePages(operator, visitors, foreign string) []hostilePage {
 	return []hostilePage{
 		{"an object", stationtest.SiteURL("evil", operator)},
 		{"an object, seen by visitors", stationtest.SiteURL("evil", visitors)},
-		{"an object below /objects", operator + "/objects/evil@station1"},
-		{"an object below /objects, seen by visitors", visitors + "/objects/evil"},
+		{"an object below /api/objects", operator + "/objects/evil@station1"},
+		{"an object below /api/objects, seen by visitors", visitors + "/objects/evil"},
 		{"another server", foreign},
 		{"another server at localhost", strings.Replace(foreign, "127.0.0.1", "localhost", 1)},
 		{"another server at a name below the victim's", stationtest.SiteURL("x.shop", foreign)},
@@ -96,7 +96,7 @@ func TestAttacksInBrowser(t *testing.T) {
 
 	bank, shop := stationtest.SiteURL("bank", operator), stationtest.SiteURL("shop", operator)
 	for _, from := range []string{stationtest.SiteURL("evil", operator), operator + "/objects/evil@station1", foreign.URL} { // before there are cookies, which keep browsers from it
-		passed.fetchAhead(t, ctx, from, map[string]string{"bank": bank, "object of bank": operator + "/objects/bank", "source of bank": operator + "/objects/bank?source=true", "console": operator + "/console/"})
+		passed.fetchAhead(t, ctx, from, map[string]string{"bank": bank, "object of bank": operator + "/objects/bank", "source of bank": operator + "/api/objects/bank/source", "console": operator + "/console/"})
 	}
 	for _, site := range []string{bank, shop, stationtest.SiteURL("shop", visitors)} {
 		do(t, ctx, navigate(strings.Replace(site, "http://", "http://ada:secret@", 1)+"?login=true"))
@@ -123,7 +123,7 @@ func TestAttacksInBrowser(t *testing.T) {
 		"shop":             shop + "?frames=true",
 		"shop of visitors": stationtest.SiteURL("shop", visitors),
 		"object of bank":   operator + "/objects/bank",
-		"source of bank":   operator + "/objects/bank?source=true",
+		"source of bank":   operator + "/api/objects/bank/source",
 		"console":          operator + "/console/",
 		"way to bank":      operator + "/console/open?object=bank",
 	}

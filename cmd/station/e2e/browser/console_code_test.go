@@ -21,7 +21,7 @@ func saveSource(s *stationtest.Station, object string, source map[string]any) {
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	s.Exchange(http.MethodPut, "/objects/"+object+"?source=true", strings.NewReader(string(body)), http.StatusOK)
+	s.Exchange(http.MethodPut, "/api/objects/"+object+"/source", strings.NewReader(string(body)), http.StatusOK)
 }
 
 // answers checks what an object answers.
@@ -77,7 +77,7 @@ func TestConsoleScriptIsShared(t *testing.T) {
 	o.press("Undo")
 	o.reads("changed since version 5")
 	answers(s, "shop", "theirs")
-	if saved := string(s.Fetch(http.MethodGet, "/objects/shop?version=4", http.NoBody, http.StatusOK)); !strings.Contains(saved, "mine") {
+	if saved := string(s.Fetch(http.MethodGet, "/api/objects/shop/versions/4", http.NoBody, http.StatusOK)); !strings.Contains(saved, "mine") {
 		t.Errorf("version 4 is %s", saved)
 	}
 

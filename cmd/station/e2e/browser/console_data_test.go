@@ -19,13 +19,13 @@ import (
 // setKey changes a key as somebody else does who uses the API.
 func setKey(s *stationtest.Station, object, key, value string) {
 	s.T.Helper()
-	s.Exchange(http.MethodPut, "/objects/"+object+"?state=true&key="+url.QueryEscape(key), strings.NewReader(value), http.StatusOK)
+	s.Exchange(http.MethodPut, "/api/objects/"+object+"/state?key="+url.QueryEscape(key), strings.NewReader(value), http.StatusOK)
 }
 
 // hasKey checks what the station has of a key.
 func hasKey(s *stationtest.Station, object, key, value string) {
 	s.T.Helper()
-	path := "/objects/" + object + "?state=true&key=" + url.QueryEscape(key)
+	path := "/api/objects/" + object + "/state?key=" + url.QueryEscape(key)
 	if got := string(s.Fetch(http.MethodGet, path, http.NoBody, http.StatusOK)); !strings.HasSuffix(strings.TrimSpace(got), ":"+value+"}}") {
 		s.T.Errorf("the key %q is %s, not %s", key, got, value)
 	}
@@ -156,7 +156,7 @@ func TestConsoleStateIsLarge(t *testing.T) {
 	later(`{ const soon = setTimeout; late = []; setTimeout = (act, ms) => (ms == 10e3 ? late.push(act) : soon(act, ms)) }`)
 	o.press("Delete")
 	o.reads(odd + " is deleted")
-	s.Exchange(http.MethodGet, "/objects/shop?state=true&key="+url.QueryEscape(odd), http.NoBody, http.StatusNotFound)
+	s.Exchange(http.MethodGet, "/api/objects/shop/state?key="+url.QueryEscape(odd), http.NoBody, http.StatusNotFound)
 	o.focus("Undo")
 	later("late.splice(0).forEach(act => act())")
 	o.press("Undo") // a note stays while somebody is there
@@ -197,7 +197,7 @@ func TestConsoleFiles(t *testing.T) {
 	upload("not lost")
 	o.press("Try " + filepath.Base(page) + " again")
 	o.press("Forget " + filepath.Base(page))
-	s.Exchange(http.MethodDelete, "/objects/shop?object=true", nil, http.StatusOK)
+	s.Exchange(http.MethodDelete, "/api/objects/shop", nil, http.StatusOK)
 	o.reads("Somebody has deleted shop, or its file") // no key that is pressed now saves a new one
 	s.Shutdown()
 }

@@ -120,7 +120,7 @@ func TestConsoleSeesRestart(t *testing.T) {
 	o.press("Stations") // nobody can load that page now
 	o.reads("Try again")
 	s = stationtest.Start(t, data)
-	s.Exchange(http.MethodPut, "/objects/brand_new?source=true", strings.NewReader(`{"code": "function GET() return 1 end"}`), http.StatusOK)
+	s.Exchange(http.MethodPut, "/api/objects/brand_new/source", strings.NewReader(`{"code": "function GET() return 1 end"}`), http.StatusOK)
 	point(s, "v2")
 	o.reads("brand_new")
 	o.reads("storage tsv")

@@ -55,7 +55,7 @@ func TestConsoleShowsMarkup(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if r := stationtest.Send(t, c, http.MethodPut, s.URL+"/objects/loud?source=true", string(code), nil); r.Status != http.StatusOK {
+	if r := stationtest.Send(t, c, http.MethodPut, s.URL+"/api/objects/loud/source", string(code), nil); r.Status != http.StatusOK {
 		t.Fatalf("no new version: %s", r)
 	}
 	stationtest.Send(t, c, http.MethodPost, s.URL+"/objects/loud?a=%3Cimg%20src=x%3E", markup, map[string]string{"Content-Type": "text/html", "X-Name": markup})

@@ -34,7 +34,7 @@ func TestConsoleStations(t *testing.T) {
 		t.Helper()
 		stationtest.Until(t, "shop runs on "+m.ID, func() bool {
 			var status struct{ Home string }
-			a := c.Request(http.MethodGet, m, "/objects/shop?status=true", "")
+			a := c.Request(http.MethodGet, m, "/api/objects/shop/status", "")
 			return a.Status == http.StatusOK && json.Unmarshal([]byte(a.Body), &status) == nil && status.Home == m.ID
 		})
 	}
@@ -91,7 +91,7 @@ func TestConsoleLostStation(t *testing.T) {
 	o.reads("Apply these changes?")
 	o.press("Apply")
 	o.reads("shop has these changes now.")
-	if a := c.Request(http.MethodGet, seen, "/objects/shop?state=true&key=count", ""); !strings.Contains(a.Body, fmt.Sprintf(`"count":%d}`, its)) {
+	if a := c.Request(http.MethodGet, seen, "/api/objects/shop/state?key=count", ""); !strings.Contains(a.Body, fmt.Sprintf(`"count":%d}`, its)) {
 		t.Errorf("the object has %s; the changes had %d", a.Body, its)
 	}
 
@@ -124,11 +124,11 @@ func asideCount(c *stationtest.Cluster, t *testing.T, at *stationtest.Member) in
 			ID string `json:"change_id"`
 		}
 	}
-	if a := c.Request(http.MethodGet, at, "/cluster/aside", ""); json.Unmarshal([]byte(a.Body), &list) != nil || len(list.Changes) != 1 {
+	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts", ""); json.Unmarshal([]byte(a.Body), &list) != nil || len(list.Changes) != 1 {
 		t.Fatalf("set aside are %s", a.Body)
 	}
 	var change struct{ State struct{ Count int } }
-	if a := c.Request(http.MethodGet, at, "/cluster/aside?change="+url.QueryEscape(list.Changes[0].ID), ""); json.Unmarshal([]byte(a.Body), &change) != nil {
+	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts/"+url.QueryEscape(list.Changes[0].ID), ""); json.Unmarshal([]byte(a.Body), &change) != nil {
 		t.Fatalf("the change is %s", a.Body)
 	}
 	return change.State.Count

@@ -46,7 +46,7 @@ func TestConsoleMendsACall(t *testing.T) {
 	o.reads("200 OK")
 	o.reads("\"total\": 6")
 	o.reads("orders\nnew")
-	if a := stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/objects/shop?state=true"); !strings.Contains(a.Body, `"state":{}`) {
+	if a := stationtest.Get(t.Context(), http.DefaultClient, s.URL+"/api/objects/shop/state"); !strings.Contains(a.Body, `"state":{}`) {
 		t.Errorf("a try has changed the state: %s", a.Body)
 	}
 

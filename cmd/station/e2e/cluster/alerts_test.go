@@ -43,7 +43,7 @@ func TestAlertOfCluster(t *testing.T) {
 	for _, m := range c.Members {
 		says(m, "the object shop has errors")
 	}
-	c.Request(http.MethodDelete, c.Members[0], "/objects/shop?object=true", "")
+	c.Request(http.MethodDelete, c.Members[0], "/api/objects/shop", "")
 
 	c.Members[0].Kill()
 	for _, m := range c.Members[1:] {

@@ -31,7 +31,7 @@ func TestChangesInCluster(t *testing.T) {
 	c.Move(t, "watched", home)
 	c.AwaitServing(t, home, "watched")
 
-	l := &listener{path: "/changes?object=watched&logs=true"}
+	l := &listener{path: "/api/changes?object=watched&logs=true"}
 	ctx, stop := context.WithCancel(t.Context())
 	var following sync.WaitGroup
 	defer following.Wait()
@@ -84,7 +84,7 @@ func TestChangesInCluster(t *testing.T) {
 		t.Fatalf("there were %d resets, want one at the beginning and one after the restart", len(resets))
 	}
 	stationtest.Until(t, "the log has what was logged while the station was away", func() bool {
-		return strings.Contains(c.Request(http.MethodGet, asked, "/logs?order=asc&since="+resets[1][1], "").Body, fmt.Sprintf(`"message":"call %d"`, n-5))
+		return strings.Contains(c.Request(http.MethodGet, asked, "/api/logs?order=asc&since="+resets[1][1], "").Body, fmt.Sprintf(`"message":"call %d"`, n-5))
 	})
 	home.Kill()
 	gone := regexp.MustCompile(`"station_id":"` + home.ID + `"[^{]*"is_active":false`)

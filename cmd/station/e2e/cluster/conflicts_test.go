@@ -22,7 +22,7 @@ func TestConflicts(t *testing.T) {
 	object := c.CreateCounterAt(t, home, "visits")
 	c.SaveSource(t, home, object, stationtest.CounterScript+"\nobject = { schedules = { { cron = '0 3 1 1 *', run = 'POST' } } }") // whose key is nobody's business
 	stationtest.Until(t, "the object has a job", func() bool {
-		return strings.Contains(c.Request(http.MethodGet, home, "/objects/"+object+"?jobs=true", "").Body, `"waiting":1`)
+		return strings.Contains(c.Request(http.MethodGet, home, "/api/objects/"+object+"/jobs", "").Body, `"waiting":1`)
 	})
 	before := post(c, 0, object).Count
 	change := object + ".station9.1-3"
@@ -64,7 +64,7 @@ func TestConflicts(t *testing.T) {
 	if out := run("station conflicts ls -o tsv"); strings.Count(out, "\n") != 1 {
 		t.Errorf("the applied conflict is still listed: %s", out)
 	}
-	if a := c.Request(http.MethodGet, other, "/cluster/aside?change="+change, ""); a.Status != http.StatusNotFound {
+	if a := c.Request(http.MethodGet, other, "/api/cluster/conflicts/"+change, ""); a.Status != http.StatusNotFound {
 		t.Errorf("what was applied can still be shown: %d %s", a.Status, a.Body)
 	}
 	second := object + ".station9.1-4"

@@ -38,7 +38,7 @@ func TestFiguresOfCluster(t *testing.T) {
 		}
 		Silent []string
 	}) {
-		if a := c.Request(http.MethodGet, at, "/figures?sort=busy&limit=1", ""); a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &f) != nil || len(f.Objects) != 1 {
+		if a := c.Request(http.MethodGet, at, "/api/stats?sort=busy&limit=1", ""); a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &f) != nil || len(f.Objects) != 1 {
 			t.Fatalf("the figures are %d %s", a.Status, a.Body)
 		}
 		return f

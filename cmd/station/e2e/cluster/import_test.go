@@ -53,7 +53,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		}
 	}
 	call("kept1", "kept2", "kept3")
-	if a := c.Request(http.MethodPut, home, "/objects/"+object+"?file=note.txt", "a note"); a.Status != http.StatusCreated {
+	if a := c.Request(http.MethodPut, home, "/api/objects/"+object+"/files/note.txt", "a note"); a.Status != http.StatusCreated {
 		t.Fatalf("a file gives %d %s", a.Status, a.Body)
 	}
 	var whole []byte
@@ -70,7 +70,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 	}
 	at := c.Running()[0]
 	stationtest.Until(t, object+" is deleted", func() bool {
-		a := c.Request(http.MethodDelete, at, "/objects/"+object+"?object=true", "")
+		a := c.Request(http.MethodDelete, at, "/api/objects/"+object+"", "")
 		return a.Status == http.StatusOK || a.Status == http.StatusNotFound
 	})
 	if importer == away { // it knows of the deletion, and then has it from its disk alone
@@ -81,7 +81,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		}
 		c.AwaitAllVoting(t)
 	}
-	a := c.Request(http.MethodPut, importer, "/objects/"+object+"?import=true", string(whole))
+	a := c.Request(http.MethodPut, importer, "/api/objects/"+object+"/import", string(whole))
 	if a.Status != http.StatusOK || !strings.Contains(a.Body, "version 3 is live") {
 		t.Fatalf("the import gives %d %s", a.Status, a.Body)
 	}
@@ -103,7 +103,7 @@ func restore(c *stationtest.Cluster, t *testing.T, object string, home, away, im
 		if got := fmt.Sprint(has.calls); got != want {
 			t.Errorf("the log on %s has the calls %s", m.ID, got)
 		}
-		if a := c.Request(http.MethodGet, m, "/objects/"+object+"?file=note.txt", ""); a.Body != "a note" {
+		if a := c.Request(http.MethodGet, m, "/api/objects/"+object+"/files/note.txt", ""); a.Body != "a note" {
 			t.Errorf("the file on %s gives %d %s", m.ID, a.Status, a.Body)
 		}
 	}

@@ -23,14 +23,14 @@ function work() state.incr("ran") end`)
 	c.Move(t, "worker", home)
 	listed := func(object, state string) func() bool {
 		return func() bool {
-			return strings.Contains(c.Request(http.MethodGet, other, "/jobs", "").Body, `"object_id":"`+object+`","state":"`+state+`"`)
+			return strings.Contains(c.Request(http.MethodGet, other, "/api/jobs", "").Body, `"object_id":"`+object+`","state":"`+state+`"`)
 		}
 	}
 	stationtest.Until(t, "the other station lists the job", listed("worker", "waiting"))
-	if a := c.Request(http.MethodPost, other, "/objects/worker?jobs=true", `{"action":"run","name":"work"}`); !strings.Contains(a.Body, "The job has run") {
+	if a := c.Request(http.MethodPost, other, "/api/objects/worker/jobs", `{"action":"run","name":"work"}`); !strings.Contains(a.Body, "The job has run") {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
-	if a := c.Request(http.MethodGet, other, "/objects/worker?jobs=true", ""); !strings.Contains(a.Body, `"state":"done"`) {
+	if a := c.Request(http.MethodGet, other, "/api/objects/worker/jobs", ""); !strings.Contains(a.Body, `"state":"done"`) {
 		t.Errorf("the home's runs are missing: %s", a.Body)
 	}
 	if a := c.Request(http.MethodPost, home, "/objects/worker", ""); a.Count != 1 {
@@ -41,15 +41,15 @@ function work() state.incr("ran") end`)
 	if err := c.Export(home, "worker", func(r io.Reader) (err error) { whole, err = io.ReadAll(r); return err }); err != nil {
 		t.Fatal(err)
 	}
-	if a := c.Request(http.MethodPut, other, "/objects/copy?import=true", string(whole)); !strings.Contains(a.Body, `"waiting_schedules":1`) {
+	if a := c.Request(http.MethodPut, other, "/api/objects/copy/import", string(whole)); !strings.Contains(a.Body, `"waiting_schedules":1`) {
 		t.Fatalf("%d %s", a.Status, a.Body)
 	}
 	c.Move(t, "copy", home)
-	if a := c.Request(http.MethodPost, other, "/objects/copy?jobs=true", `{"action":"run","name":"work"}`); a.Status != http.StatusConflict {
+	if a := c.Request(http.MethodPost, other, "/api/objects/copy/jobs", `{"action":"run","name":"work"}`); a.Status != http.StatusConflict {
 		t.Errorf("a copy runs a job: %s", a.Body)
 	}
 	stationtest.Until(t, "the copy is listed", listed("copy", "stopped"))
-	if a := c.Request(http.MethodPost, other, "/objects/copy?jobs=true", `{"action":"resume"}`); a.Status != http.StatusOK {
+	if a := c.Request(http.MethodPost, other, "/api/objects/copy/jobs", `{"action":"resume"}`); a.Status != http.StatusOK {
 		t.Errorf("%d %s", a.Status, a.Body)
 	}
 	stationtest.Until(t, "the copy acts", listed("copy", "waiting"))

@@ -31,7 +31,7 @@ func ticks(c *stationtest.Cluster, t *testing.T, m *stationtest.Member, object s
 			Logs []tick
 			Next string `json:"next_cursor"`
 		}
-		a := c.Request(http.MethodGet, m, "/objects/"+object+"?logs=true&order=asc&limit=1000&cursor="+cursor, "")
+		a := c.Request(http.MethodGet, m, "/api/objects/"+object+"/logs?order=asc&limit=1000&cursor="+cursor, "")
 		if a.Status != http.StatusOK {
 			return nil // it is being started
 		}

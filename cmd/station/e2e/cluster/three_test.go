@@ -146,7 +146,7 @@ func startWithOldFiles(t *testing.T, c *stationtest.Cluster) {
 		t.Fatal(err)
 	}
 	c.SaveSource(t, c.Members[0], "aged", now)
-	if a := c.Request(http.MethodDelete, c.Members[0], "/objects/deleted?object=true", ""); a.Status != http.StatusOK {
+	if a := c.Request(http.MethodDelete, c.Members[0], "/api/objects/deleted", ""); a.Status != http.StatusOK {
 		t.Fatalf("a deletion gives %d %s", a.Status, a.Body)
 	}
 	for _, name := range []string{"aged.lua", "deleted.lua"} { // as an older image has them
@@ -243,7 +243,7 @@ func loseVotes(t *testing.T, c *stationtest.Cluster) {
 		t.Errorf("a save that was refused has left version %d: %s", version, got)
 	}
 	stationtest.Until(t, "the file is pending", func() bool {
-		return strings.Contains(c.Request(http.MethodGet, left, "/objects/"+edited+"?metadata=true", "").Body, `"pending"`)
+		return strings.Contains(c.Request(http.MethodGet, left, "/api/objects/"+edited+"", "").Body, `"pending"`)
 	})
 	if a := c.Request(http.MethodPost, left, "/objects/"+edited, ""); a.Count == 0 {
 		t.Errorf("beside a file that is pending a call gives %d %s", a.Status, a.Body)

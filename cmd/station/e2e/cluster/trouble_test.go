@@ -196,7 +196,7 @@ func (y *tally) checkSources() {
 	})
 	for number, text := range y.saved {
 		for _, m := range y.cluster.Members {
-			a := y.cluster.Request(http.MethodGet, m, fmt.Sprintf("/objects/%s?version=%d", y.saves, number), "")
+			a := y.cluster.Request(http.MethodGet, m, fmt.Sprintf("/api/objects/%s/versions/%d", y.saves, number), "")
 			if !strings.Contains(a.Body, text) {
 				y.t.Errorf("version %d of %s at %s is %s, not %s", number, y.saves, m.ID, a.Body, text)
 			}

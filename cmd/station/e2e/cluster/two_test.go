@@ -21,7 +21,7 @@ func TestClusterOfTwo(t *testing.T) {
 	c.AwaitServing(t, other, objects[other])
 	before := post(c, 0, objects[voter]).Count
 	for _, m := range c.Members { // whichever station one asks
-		list := c.Request(http.MethodGet, m, "/objects?details=true", "").Body
+		list := c.Request(http.MethodGet, m, "/api/objects?details=true", "").Body
 		for home, object := range objects {
 			if want := regexp.MustCompile(fmt.Sprintf(`"object_id":%q,[^}]*"home":%q,"queued":0}`, object, home.ID)); !want.MatchString(list) {
 				t.Errorf("%s does not say where %s is and how many calls wait: %s", m.ID, object, list)

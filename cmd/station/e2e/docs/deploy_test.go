@@ -55,7 +55,7 @@ func saveSite(s *stationtest.Station, name string) {
 	if err != nil {
 		s.T.Fatal(err)
 	}
-	if r := stationtest.Send(s.T, stationtest.NewClient(s.T), "PUT", s.URL+"/objects/shop?source=true", string(source), map[string]string{"Content-Type": "application/json"}); r.Status >= 300 {
+	if r := stationtest.Send(s.T, stationtest.NewClient(s.T), "PUT", s.URL+"/api/objects/shop/source", string(source), map[string]string{"Content-Type": "application/json"}); r.Status >= 300 {
 		s.T.Fatalf("the operator cannot save the script: %s", r)
 	}
 }

@@ -47,7 +47,7 @@ func TestRecipes(t *testing.T) {
 func checkOwnTests(t *testing.T, s *stationtest.Station) {
 	for _, b := range stationtest.CodeBlocks(t, "RECIPES.md") {
 		if name := scriptName.FindStringSubmatch(b.Text); name != nil && strings.Contains(b.Text, "function test_") {
-			if r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", s.URL+"/objects/"+name[1]+"?test=true", "", nil); r.Status != http.StatusOK || !strings.Contains(r.Body, `"failed":0`) {
+			if r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", s.URL+"/api/objects/"+name[1]+"/test", "", nil); r.Status != http.StatusOK || !strings.Contains(r.Body, `"failed":0`) {
 				t.Errorf("the tests of %s: %s", name[1], r)
 			}
 		}
@@ -140,7 +140,7 @@ func checkMembers(t *testing.T, s *stationtest.Station) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.Exchange(http.MethodPut, "/objects/members?source=true", bytes.NewReader(source), http.StatusOK)
+	s.Exchange(http.MethodPut, "/api/objects/members/source", bytes.NewReader(source), http.StatusOK)
 	site := stationtest.ExampleSite("members", s.PublicURL)
 	tries := 1
 	for ; stationtest.LogIn(t, site, "ada", "wrong", "2001:db8:0:1::1", "").Status == http.StatusUnauthorized; tries++ {
@@ -204,10 +204,10 @@ func checkWebhooks(t *testing.T, s *stationtest.Station) {
 			t.Errorf("%s got %s %q and answered %d %s, want %d %s", c.object, c.contentType, c.body, status, answer, c.status, c.answer)
 		}
 	}
-	if a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/payments?state=true&key=paid:ada"); !strings.Contains(a.Body, `{"paid:ada":5}`) {
+	if a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/api/objects/payments/state?key=paid:ada"); !strings.Contains(a.Body, `{"paid:ada":5}`) {
 		t.Errorf("the payment is counted as %s", a.Body)
 	}
-	if a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/objects/github?logs=true&q=event&action=evil"); !strings.Contains(a.Body, `"count":0`) {
+	if a := stationtest.Get(t.Context(), stationtest.NewClient(t), s.URL+"/api/objects/github/logs?q=event&action=evil"); !strings.Contains(a.Body, `"count":0`) {
 		t.Errorf("what nobody signed is believed: %s", a.Body)
 	}
 }

@@ -179,7 +179,7 @@ func (b *bench) plugins() map[string]pluginState {
 	var answer struct{ Plugins []pluginState }
 	a := stationtest.Get(b.t.Context(), stationtest.OneShotClient(), b.URL+"/plugins")
 	if err := json.Unmarshal([]byte(a.Body), &answer); a.Status != http.StatusOK || err != nil {
-		b.t.Fatalf("GET /plugins: %d %s (%v)", a.Status, a.Body, err)
+		b.t.Fatalf("GET /api/plugins: %d %s (%v)", a.Status, a.Body, err)
 	}
 	found := map[string]pluginState{}
 	for _, p := range answer.Plugins {

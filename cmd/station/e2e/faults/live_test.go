@@ -138,7 +138,7 @@ func (s *saving) put(n int) bool {
 	if err != nil {
 		s.t.Error(err)
 	}
-	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodPut, s.URL+"/objects/a?source=true", bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodPut, s.URL+"/api/objects/a/source", bytes.NewReader(body))
 	if err != nil {
 		s.t.Error(err)
 		return false
@@ -237,7 +237,7 @@ func isClosed(c <-chan struct{}) bool {
 
 // remove deletes the object over HTTP, and says whether that was acknowledged.
 func (s *saving) remove() bool {
-	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodDelete, s.URL+"/objects/a?object=true", nil)
+	req, err := http.NewRequestWithContext(s.t.Context(), http.MethodDelete, s.URL+"/api/objects/a", nil)
 	if err != nil {
 		s.t.Error(err)
 		return false

@@ -175,7 +175,7 @@ var malformed = []string{
 func queries() []badRequest {
 	all := each("query", malformed, func(text string) badRequest { return fine("", getOf("/objects/still?"+text), 200) })
 	all = append(all, each("query of a look", malformed, func(text string) badRequest {
-		return bad("", getOf("/objects/target?source=true&"+text), 400, "bad_query")
+		return bad("", getOf("/api/objects/target/source?"+text), 400, "bad_query")
 	})...)
 	return append(all,
 		bad("10,001 fields", getOf("/objects/target?"+strings.Repeat("a&", 10_001)), 413, "too_large"),
@@ -205,24 +205,24 @@ func looks() []badRequest {
 		},
 	}, func(code, text string) badRequest { return bad("", getOf("/objects/target?"+text), 400, code) })
 	all = append(all, each("list", []string{"limit=0", "limit=1001", "limit=x", "limit="}, func(text string) badRequest {
-		return bad("", getOf("/objects?"+text), 400, "bad_parameter")
+		return bad("", getOf("/api/objects?"+text), 400, "bad_parameter")
 	})...)
 	all = append(all, each("list", []string{"cursor=", "cursor=A", "cursor=..%2f", "cursor=%00"}, func(text string) badRequest {
-		return bad("", getOf("/objects?"+text), 400, "bad_cursor")
+		return bad("", getOf("/api/objects?"+text), 400, "bad_cursor")
 	})...)
 	return append(all,
-		bad("a list with a foreign parameter", getOf("/objects?x=1"), 400, "unknown_parameter"),
-		bad("a list with a bad escape", getOf("/objects?prefix=%"), 400, "bad_query"),
+		bad("a list with a foreign parameter", getOf("/api/objects?x=1"), 400, "unknown_parameter"),
+		bad("a list with a bad escape", getOf("/api/objects?prefix=%"), 400, "bad_query"),
 		bad("health with a parameter", getOf("/health?x=1"), 400, "unknown_parameter"),
-		bad("plugins with a bad escape", getOf("/plugins?%"), 400, "bad_query"),
-		bad("a key that is not there", getOf("/objects/target?state=true&key=absent"), 404, "no_such_key"),
-		bad("a key of 10,000 bytes", getOf("/objects/target?state=true&key="+strings.Repeat("k", 10_000)), 404, "no_such_key"),
-		bad("a version that is not there", getOf("/objects/target?version=999"), 404, "no_such_version"),
-		bad("a version of 2^64-1", getOf("/objects/target?version=18446744073709551615"), 404, "no_such_version"),
-		bad("a comparison with a version that is not there", getOf("/objects/target?diff=1..999"), 404, "no_such_version"),
-		bad("a look at no object", getOf("/objects/absent?state=true"), 404, "not_found"),
-		bad("the log of no object", getOf("/objects/absent?logs=true"), 404, "not_found"),
-		bad("a look at another station", getOf("/objects/target@elsewhere?state=true"), 404, "no_such_station"),
+		bad("plugins with a bad escape", getOf("/api/plugins?%"), 400, "bad_query"),
+		bad("a key that is not there", getOf("/api/objects/target/state?key=absent"), 404, "no_such_key"),
+		bad("a key of 10,000 bytes", getOf("/api/objects/target/state?key="+strings.Repeat("k", 10_000)), 404, "no_such_key"),
+		bad("a version that is not there", getOf("/api/objects/target/versions/999"), 404, "no_such_version"),
+		bad("a version of 2^64-1", getOf("/api/objects/target/versions/18446744073709551615"), 404, "no_such_version"),
+		bad("a comparison with a version that is not there", getOf("/api/objects/target/diff?from=1&to=999"), 404, "no_such_version"),
+		bad("a look at no object", getOf("/api/objects/absent/state"), 404, "not_found"),
+		bad("the log of no object", getOf("/api/objects/absent/logs"), 404, "not_found"),
+		bad("a look at another station", getOf("/api/objects/target@elsewhere/state"), 404, "no_such_station"),
 		bad("a call on another station", requestOf("POST", "/objects/target@elsewhere", ""), 404, "no_such_station"),
 	)
 }
@@ -230,7 +230,7 @@ func looks() []badRequest {
 // sources are changes of a source that must not happen.
 func sources() []badRequest {
 	put := func(body string, headers ...string) string {
-		return requestOf("PUT", "/objects/target?source=true", body, headers...)
+		return requestOf("PUT", "/api/objects/target/source", body, headers...)
 	}
 	all := byCode("source", map[string][]string{
 		"missing_code":     {`{}`, `{"cod":"x"}`, `{"code":null}`, `{"CODE":"x"}`, `{"Code":"x"}`},
@@ -243,10 +243,10 @@ func sources() []badRequest {
 	}, func(text string) badRequest { return bad("", put(`{"code":`+quote(text)+`}`), 422, "source_invalid") })...)
 	paths := []string{"x", "absent", "/absent.lua", "./absent.lua", "../absent.lua", "a/../absent.lua", "absent.lua/", ".absent.lua", "lib/absent.lua", "ABSENT.lua", "absent.txt", strings.Repeat("../", 1000) + "absent.lua"}
 	all = append(all, each("path of a source", paths, func(text string) badRequest {
-		return bad("", requestOf("PUT", "/objects/absent?source=true", `{"code":"function GET() end","path":`+quote(text)+`}`), 400, "bad_path")
+		return bad("", requestOf("PUT", "/api/objects/absent/source", `{"code":"function GET() end","path":`+quote(text)+`}`), 400, "bad_path")
 	})...)
 	all = append(all, each("path of a draft", paths, func(text string) badRequest {
-		return bad("", requestOf("POST", "/objects/absent?test=true", `{"code":"function GET() end","path":`+quote(text)+`}`), 400, "bad_path")
+		return bad("", requestOf("POST", "/api/objects/absent/test", `{"code":"function GET() end","path":`+quote(text)+`}`), 400, "bad_path")
 	})...)
 	all = append(all, each("If-Match", []string{"x, y", `"a", "b"`, "", `""`, `"a`, `W/"a"`, `a"b`, ","}, func(text string) badRequest {
 		return bad("", put(`{"code":"function GET() end"}`, "If-Match: "+text), 400, "bad_if_match")
@@ -266,22 +266,22 @@ func sources() []badRequest {
 		bad("a source without a body", put(""), 415, "unsupported_content_type"),
 		bad("a source of 256 KiB and a byte", put(`{"code":"--`+strings.Repeat("x", 256<<10-1)+`"}`), 422, "source_too_large"),
 		bad("an old version", put(`{"code":"function GET() end"}`, "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
-		bad("a change of what is not there", requestOf("PUT", "/objects/absent?source=true", `{"code":"function GET() end"}`, "If-Match: *"), 412, "precondition_failed"),
-		bad("a source under a bad id", requestOf("PUT", "/objects/..%2fevil?source=true", `{"code":"function GET() end"}`), 400, "bad_object_id"),
-		bad("a source under an id of a module", requestOf("PUT", "/objects/lib_x?source=true", `{"code":"return {}"}`), 409, "module_conflict"),
-		bad("a source for another station", requestOf("PUT", "/objects/target@elsewhere?source=true", `{"code":"function GET() end"}`), 404, "no_such_station"),
-		bad("a source with a foreign parameter", requestOf("PUT", "/objects/target?source=true&force=true", `{"code":"function GET() end"}`), 400, "unknown_parameter"),
+		bad("a change of what is not there", requestOf("PUT", "/api/objects/absent/source", `{"code":"function GET() end"}`, "If-Match: *"), 412, "precondition_failed"),
+		bad("a source under a bad id", requestOf("PUT", "/api/objects/..%2fevil/source", `{"code":"function GET() end"}`), 400, "bad_object_id"),
+		bad("a source under an id of a module", requestOf("PUT", "/api/objects/lib_x/source", `{"code":"return {}"}`), 409, "module_conflict"),
+		bad("a source for another station", requestOf("PUT", "/api/objects/target@elsewhere/source", `{"code":"function GET() end"}`), 404, "no_such_station"),
+		bad("a source with a foreign parameter", requestOf("PUT", "/api/objects/target/source?force=true", `{"code":"function GET() end"}`), 400, "unknown_parameter"),
 		bad("a path for a script that has another", put(`{"code":"function GET() end","path":"tar/get.lua"}`), 400, "bad_path"),
-		bad("a draft that does not load", requestOf("POST", "/objects/target?test=true", `{"code":"function GET("}`), 422, "source_invalid"),
-		bad("a draft under a bad id", requestOf("POST", "/objects/..%2fevil?test=true", `{"code":"function GET() end"}`), 400, "bad_object_id"),
-		bad("a draft of a module", requestOf("POST", "/objects/lib_x?test=true", `{"code":"return {}"}`), 409, "module_conflict"),
-		bad("a draft as text", requestOf("POST", "/objects/target?test=true", "function GET() end"), 415, "unsupported_content_type"),
-		bad("POST of a source", requestOf("POST", "/objects/target?source=true", `{"code":"function GET() end"}`), 405, "method_not_allowed"),
-		bad("a deletion of an old version", requestOf("DELETE", "/objects/target?object=true", "", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
-		bad("a deletion on a bad condition", requestOf("DELETE", "/objects/target?object=true", "", "If-Match: a, b"), 400, "bad_if_match"),
-		bad("a deletion of nothing", requestOf("DELETE", "/objects/absent?object=true", ""), 404, "not_found"),
-		bad("a deletion with a foreign parameter", requestOf("DELETE", "/objects/target?object=true&x=1", ""), 400, "unknown_parameter"),
-		bad("a deletion and a source", requestOf("DELETE", "/objects/target?object=true&source=true", ""), 400, "bad_parameter"),
+		bad("a draft that does not load", requestOf("POST", "/api/objects/target/test", `{"code":"function GET("}`), 422, "source_invalid"),
+		bad("a draft under a bad id", requestOf("POST", "/api/objects/..%2fevil/test", `{"code":"function GET() end"}`), 400, "bad_object_id"),
+		bad("a draft of a module", requestOf("POST", "/api/objects/lib_x/test", `{"code":"return {}"}`), 409, "module_conflict"),
+		bad("a draft as text", requestOf("POST", "/api/objects/target/test", "function GET() end"), 415, "unsupported_content_type"),
+		bad("POST of a source", requestOf("POST", "/api/objects/target/source", `{"code":"function GET() end"}`), 405, "method_not_allowed"),
+		bad("a deletion of an old version", requestOf("DELETE", "/api/objects/target", "", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
+		bad("a deletion on a bad condition", requestOf("DELETE", "/api/objects/target", "", "If-Match: a, b"), 400, "bad_if_match"),
+		bad("a deletion of nothing", requestOf("DELETE", "/api/objects/absent", ""), 404, "not_found"),
+		bad("a deletion with a foreign parameter", requestOf("DELETE", "/api/objects/target?x=1", ""), 400, "unknown_parameter"),
+		bad("a deletion and a source", requestOf("DELETE", "/api/objects/target?source=true", ""), 400, "bad_parameter"),
 		bad("a rollback to what is not there", rollback(`{"action":"rollback","version_id":999}`), 404, "no_such_version"),
 		bad("a rollback of no object", requestOf("POST", "/objects/absent?action=rollback&version_id=1", ""), 404, "not_found"),
 		bad("a rollback on another station", requestOf("POST", "/objects/target@elsewhere?action=rollback&version_id=1", ""), 404, "no_such_station"),
@@ -293,7 +293,7 @@ func sources() []badRequest {
 // stateWrites are writes of the state that must not happen.
 func stateWrites() []badRequest {
 	put := func(key, body string, headers ...string) string {
-		return requestOf("PUT", "/objects/target?state=true"+key, body, headers...)
+		return requestOf("PUT", "/api/objects/target/state"+key, body, headers...)
 	}
 	all := each("value", []string{
 		"", "x", "{", "[1,]", "nul", "1 2", `"a`, "NaN", "1e400", "-", "01", "\xff", "\"\xff\"", "{}x", strings.Repeat("[", 200) + strings.Repeat("]", 200), `{"a":`, "\x00",
@@ -313,16 +313,16 @@ func stateWrites() []badRequest {
 		bad("a compressed value", put("&key=k", "1", "Content-Encoding: gzip"), 415, "unsupported_content_encoding"),
 		bad("a value with a foreign parameter", put("&key=k&prefix=x", "1"), 400, "unknown_parameter"),
 		bad("a value from another site", put("&key=k", "1", "Origin: null"), 403, "cross_origin"),
-		bad("a value for no object", requestOf("PUT", "/objects/absent?state=true&key=k", "1"), 404, "not_found"),
-		bad("a value for another station", requestOf("PUT", "/objects/target@elsewhere?state=true&key=k", "1"), 404, "no_such_station"),
+		bad("a value for no object", requestOf("PUT", "/api/objects/absent/state?key=k", "1"), 404, "not_found"),
+		bad("a value for another station", requestOf("PUT", "/api/objects/target@elsewhere/state?key=k", "1"), 404, "no_such_station"),
 		bad("a value on a bad condition", put("&key=k", "1", "If-Match: a, b"), 400, "bad_if_match"),
 		bad("a value where there is none", put("&key=absent", "1", "If-Match: *"), 412, "precondition_failed"),
 		bad("a value that is not the one", put("&key=touched", "1", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
-		bad("a value by POST", requestOf("POST", "/objects/target?state=true&key=k", "1"), 405, "method_not_allowed"),
-		bad("a deletion of all keys", requestOf("DELETE", "/objects/target?state=true", ""), 400, "bad_parameter"),
-		bad("a deletion of keys by their beginning", requestOf("DELETE", "/objects/target?state=true&key=k&prefix=t", ""), 400, "unknown_parameter"),
-		bad("a deletion of a key that is not there", requestOf("DELETE", "/objects/target?state=true&key=absent", ""), 404, "no_such_key"),
-		bad("a deletion of a key from another site", requestOf("DELETE", "/objects/target?state=true&key=touched", "", "Origin: http://evil.example"), 403, "cross_origin"),
+		bad("a value by POST", requestOf("POST", "/api/objects/target/state?key=k", "1"), 405, "method_not_allowed"),
+		bad("a deletion of all keys", requestOf("DELETE", "/api/objects/target/state", ""), 400, "bad_parameter"),
+		bad("a deletion of keys by their beginning", requestOf("DELETE", "/api/objects/target/state?key=k&prefix=t", ""), 400, "unknown_parameter"),
+		bad("a deletion of a key that is not there", requestOf("DELETE", "/api/objects/target/state?key=absent", ""), 404, "no_such_key"),
+		bad("a deletion of a key from another site", requestOf("DELETE", "/api/objects/target/state?key=touched", "", "Origin: http://evil.example"), 403, "cross_origin"),
 		cutShort(bad("a value whose length is longer than it is", put("&key=k", "1", "Content-Length: 10"), 400, "bad_body")),
 	)
 }
@@ -331,15 +331,15 @@ func stateWrites() []badRequest {
 // happen.
 func fileChanges() []badRequest {
 	put := func(name, body string, headers ...string) string {
-		return requestOf("PUT", "/objects/album?file="+name, body, headers...)
+		return requestOf("PUT", "/api/objects/album/files/"+name, body, headers...)
 	}
 	names := []string{
 		"", ".", "..", "%2f", "a%2f", "a%2f%2fb", "%2fetc%2fpasswd", "..%2ff", "..%2f..%2f..%2fetc%2fpasswd", "a%5cb", "..%5cf", "/etc/passwd", "../f", "a/../f", "f%00", "%00", "f%00.png", "f%0d%0aX-Evil:1", "f%0a", "%7f", strings.Repeat("n", 1025), strings.Repeat("%2e%2e%2f", 100),
 	}
 	all := each("file to put", names, func(text string) badRequest { return bad("", put(text, "x"), 400, "bad_file_name") })
-	all = append(all, each("file to get", names, func(text string) badRequest { return bad("", getOf("/objects/album?file="+text), 400, "bad_file_name") })...)
+	all = append(all, each("file to get", names, func(text string) badRequest { return bad("", getOf("/api/objects/album/files/"+text), 400, "bad_file_name") })...)
 	all = append(all, each("file to delete", names, func(text string) badRequest {
-		return bad("", requestOf("DELETE", "/objects/album?file="+text, ""), 400, "bad_file_name")
+		return bad("", requestOf("DELETE", "/api/objects/album/files/"+text, ""), 400, "bad_file_name")
 	})...)
 	all = append(all, each("type of a file", []string{"x", "/", "text/", "text/plain; =", "a/b, c/d", "multipart/form-data; boundary=b"}, func(text string) badRequest {
 		return bad("", put("f", "x", "Content-Type: "+text), 415, "unsupported_content_type")
@@ -349,8 +349,8 @@ func fileChanges() []badRequest {
 	})...)
 	return append(all,
 		bad("a name that is no text", put("%ff", "x"), 400, "bad_query"),
-		bad("a file that is not there", getOf("/objects/album?file=absent"), 404, "no_such_file"),
-		bad("a deletion of a file that is not there", requestOf("DELETE", "/objects/album?file=absent", ""), 404, "no_such_file"),
+		bad("a file that is not there", getOf("/api/objects/album/files/absent"), 404, "no_such_file"),
+		bad("a deletion of a file that is not there", requestOf("DELETE", "/api/objects/album/files/absent", ""), 404, "no_such_file"),
 		bad("an old file", put("f", "x", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
 		bad("a file where there is none", put("absent", "x", "If-Match: *"), 412, "precondition_failed"),
 		bad("a file where there is one", put("f", "x", "If-None-Match: *"), 412, "precondition_failed"),
@@ -358,23 +358,23 @@ func fileChanges() []badRequest {
 		bad("a part of a file", put("f", "x", "Content-Range: bytes 0-0/10"), 400, "bad_body"),
 		bad("a compressed file", put("f", "x", "Content-Encoding: gzip"), 415, "unsupported_content_encoding"),
 		bad("a file from another site", put("f", "x", "Origin: http://evil.example"), 403, "cross_origin"),
-		bad("a deletion of a file from another site", requestOf("DELETE", "/objects/album?file=f", "", "Sec-Fetch-Site: cross-site"), 403, "cross_origin"),
-		bad("a file of no object", requestOf("PUT", "/objects/absent?file=f", "x"), 404, "not_found"),
-		bad("a file of another station", requestOf("PUT", "/objects/album@elsewhere?file=f", "x"), 404, "no_such_station"),
-		bad("a file by POST", requestOf("POST", "/objects/album?file=f", "x"), 405, "method_not_allowed"),
+		bad("a deletion of a file from another site", requestOf("DELETE", "/api/objects/album/files/f", "", "Sec-Fetch-Site: cross-site"), 403, "cross_origin"),
+		bad("a file of no object", requestOf("PUT", "/api/objects/absent/files/f", "x"), 404, "not_found"),
+		bad("a file of another station", requestOf("PUT", "/api/objects/album@elsewhere/files/f", "x"), 404, "no_such_station"),
+		bad("a file by POST", requestOf("POST", "/api/objects/album/files/f", "x"), 405, "method_not_allowed"),
 		bad("a file and the state", put("f&state=true", "x"), 400, "bad_parameter"),
 		bad("a file with a foreign parameter", put("f&x=1", "x"), 400, "unknown_parameter"),
-		bad("the files with a limit of 0", getOf("/objects/album?files=true&limit=0"), 400, "bad_parameter"),
-		bad("the files behind no cursor", getOf("/objects/album?files=true&cursor=!"), 400, "bad_cursor"),
-		bad("a change of all files", requestOf("DELETE", "/objects/album?files=true", ""), 405, "method_not_allowed"),
-		bad("a range outside a file", getOf("/objects/album?file=f", "Range: bytes=10-"), 416, "bad_range"),
-		bad("the status with a foreign parameter", getOf("/objects/album?status=true&x=1"), 400, "unknown_parameter"),
-		bad("a change of the status", requestOf("POST", "/objects/album?status=true", ""), 405, "method_not_allowed"),
+		bad("the files with a limit of 0", getOf("/api/objects/album/files?limit=0"), 400, "bad_parameter"),
+		bad("the files behind no cursor", getOf("/api/objects/album/files?cursor=!"), 400, "bad_cursor"),
+		bad("a change of all files", requestOf("DELETE", "/api/objects/album/files", ""), 405, "method_not_allowed"),
+		bad("a range outside a file", getOf("/api/objects/album/files/f", "Range: bytes=10-"), 416, "bad_range"),
+		bad("the status with a foreign parameter", getOf("/api/objects/album/status?x=1"), 400, "unknown_parameter"),
+		bad("a change of the status", requestOf("POST", "/api/objects/album/status", ""), 405, "method_not_allowed"),
 		cutShort(bad("a file whose length is longer than it is", put("g", "x", "Content-Length: 10"), 400, "bad_body")),
 		cutShort(bad("a file whose chunks end early", put("g", chunk("x"), "Transfer-Encoding: chunked"), 400, "bad_body")),
-		badRequest{Name: "a file that is a page", Text: getOf("/objects/album?file=evil.html"), Status: 200, Header: map[string]string{
+		badRequest{Name: "a file that is a page", Text: getOf("/api/objects/album/files/evil.html"), Status: 200, Header: map[string]string{
 			"Content-Disposition": "attachment; filename=evil.html", "X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox allow-forms allow-scripts allow-downloads allow-modals allow-popups allow-popups-to-escape-sandbox"}},
-		badRequest{Name: "a file that is a drawing", Text: getOf("/objects/album?file=evil.svg"), Status: 200, Header: map[string]string{
+		badRequest{Name: "a file that is a drawing", Text: getOf("/api/objects/album/files/evil.svg"), Status: 200, Header: map[string]string{
 			"Content-Disposition": "attachment; filename=evil.svg", "X-Content-Type-Options": "nosniff", "Content-Security-Policy": "sandbox allow-forms allow-scripts allow-downloads allow-modals allow-popups allow-popups-to-escape-sandbox"}},
 	)
 }
@@ -386,7 +386,7 @@ func logQueries() []badRequest {
 		"unknown_parameter": {"entry_id=x", "timestamp=1", "message=x"},
 		"bad_field":         {manyFields()},
 	}, func(code, text string) badRequest {
-		return bad("", getOf("/objects/target?logs=true&"+text), 400, code)
+		return bad("", getOf("/api/objects/target/logs?"+text), 400, code)
 	})
 }
 
@@ -442,7 +442,7 @@ func files() []badRequest {
 // stations are what nobody should ask a station about itself.
 func stations() []badRequest {
 	var all []badRequest
-	for _, path := range []string{"/metrics", "/cluster/info", "/cluster/stations", "/health", "/health/ready"} {
+	for _, path := range []string{"/metrics", "/api/cluster/info", "/api/cluster/stations", "/health", "/health/ready"} {
 		all = append(all, byCode(path+" with", map[string][]string{
 			"unknown_parameter": {"x=1", "=1", "limit=1", "source=true", "prefix=a&x", "a;b=1", "%00=1", strings.Repeat("x", 1000) + "=1"},
 			"bad_query":         {"%", "a=%ff", "%zz=1", "a=1&b=%u0041"},
@@ -468,16 +468,16 @@ func stations() []badRequest {
 	})...)
 	migration := func(status int, code string) func(string) badRequest {
 		return func(text string) badRequest {
-			return bad("", requestOf("POST", "/cluster/migrate", text, typeJSON), status, code)
+			return bad("", requestOf("POST", "/api/cluster/move", text, typeJSON), status, code)
 		}
 	}
 	all = append(all, each("migration", []string{"{", "\xff", strings.Repeat("[", 100_000)}, migration(400, "bad_json"))...)
 	all = append(all, each("migration", []string{"", "{}", "null", `{"object_id":"../x","to_station":"station1"}`}, migration(400, "bad_object_id"))...)
 	all = append(all, each("migration", []string{`{"object_id":"target","to_station":"elsewhere"}`}, migration(409, "no_cluster"))...)
 	return append(all,
-		bad("a migration from another site", requestOf("POST", "/cluster/migrate", "{}", "Origin: null"), 403, "cross_origin"),
-		bad("a migration with a parameter", requestOf("POST", "/cluster/migrate?object_id=target", "{}"), 400, "unknown_parameter"),
-		bad("a migration by GET", getOf("/cluster/migrate"), 405, "method_not_allowed"),
+		bad("a migration from another site", requestOf("POST", "/api/cluster/move", "{}", "Origin: null"), 403, "cross_origin"),
+		bad("a migration with a parameter", requestOf("POST", "/api/cluster/move?object_id=target", "{}"), 400, "unknown_parameter"),
+		bad("a migration by GET", getOf("/api/cluster/move"), 405, "method_not_allowed"),
 		bad("metrics in HTTP/1.0", "GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n", 403, "operators_only"),
 	)
 }
@@ -491,15 +491,15 @@ func streams() []badRequest {
 		"unknown_parameter": {"logs=true&entry_id=x", "logs=true&timestamp=1", "logs=true&since=1"},
 		"bad_field":         {"logs=true&" + manyFields()},
 	}, func(code, text string) badRequest {
-		return bad("", getOf("/changes?"+text), 400, code)
+		return bad("", getOf("/api/changes?"+text), 400, code)
 	})
 	all = append(all, each("Last-Event-ID", []string{"x", "0", "-1", "station1.1.1", "\xff", strings.Repeat("A", 4096)}, func(text string) badRequest {
-		return bad("", getOf("/changes", "Last-Event-ID: "+text), 400, "bad_cursor")
+		return bad("", getOf("/api/changes", "Last-Event-ID: "+text), 400, "bad_cursor")
 	})...)
 	return append(all,
-		bad("changes by POST", requestOf("POST", "/changes", "x"), 405, "method_not_allowed"),
-		bad("changes for another site", getOf("/changes", "Origin: http://evil.example"), 403, "cross_origin"),
-		bad("changes for a page elsewhere", getOf("/changes", "Sec-Fetch-Site: cross-site"), 403, "cross_origin"),
+		bad("changes by POST", requestOf("POST", "/api/changes", "x"), 405, "method_not_allowed"),
+		bad("changes for another site", getOf("/api/changes", "Origin: http://evil.example"), 403, "cross_origin"),
+		bad("changes for a page elsewhere", getOf("/api/changes", "Sec-Fetch-Site: cross-site"), 403, "cross_origin"),
 	)
 }
 
@@ -508,7 +508,7 @@ func archives() []badRequest {
 	n := 0 // each asks for an object of its own, since one import of an object excludes another
 	put := func(body string, headers ...string) string {
 		n++
-		return requestOf("PUT", "/objects/made"+strconv.Itoa(n)+"?import=true", body, headers...)
+		return requestOf("PUT", "/api/objects/made"+strconv.Itoa(n)+"/import", body, headers...)
 	}
 	zeros := strings.Repeat("\x00", 1024)
 	all := each("archive", []string{
@@ -531,23 +531,23 @@ func archives() []badRequest {
 		"bad_query":         {"export=true&%", "export=true&a=%ff"},
 	}, func(code, text string) badRequest { return bad("", getOf("/objects/target?"+text), 400, code) })...)
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE"} {
-		all = append(all, bad(method+" of an export", requestOf(method, "/objects/target?export=true", zeros), 405, "method_not_allowed"))
+		all = append(all, bad(method+" of an export", requestOf(method, "/api/objects/target/export", zeros), 405, "method_not_allowed"))
 	}
 	for _, method := range []string{"GET", "POST", "PATCH", "DELETE"} {
-		all = append(all, bad(method+" of an import", requestOf(method, "/objects/made?import=true", zeros), 405, "method_not_allowed"))
+		all = append(all, bad(method+" of an import", requestOf(method, "/api/objects/made/import", zeros), 405, "method_not_allowed"))
 	}
 	return append(all,
-		bad("an export of no object", getOf("/objects/absent?export=true"), 404, "not_found"),
-		bad("an export under a bad id", getOf("/objects/..%2ftarget?export=true"), 400, "bad_object_id"),
-		bad("an export of another station", getOf("/objects/target@elsewhere?export=true"), 404, "no_such_station"),
-		bad("an export in HTTP/1.0", "GET /objects/target?export=true HTTP/1.0\r\nHost: localhost\r\n\r\n", 403, "operators_only"),
-		bad("an export from a foreign Host", getOf("/objects/target?export=true", "Host: evil.example"), 403, "unknown_host"),
-		bad("an import under an id that there is", requestOf("PUT", "/objects/target?import=true", zeros), 409, "object_exists"),
-		bad("an import under a bad id", requestOf("PUT", "/objects/..%2fmade?import=true", zeros), 400, "bad_object_id"),
-		bad("an import on another station", requestOf("PUT", "/objects/made@elsewhere?import=true", zeros), 404, "no_such_station"),
+		bad("an export of no object", getOf("/api/objects/absent/export"), 404, "not_found"),
+		bad("an export under a bad id", getOf("/api/objects/..%2ftarget/export"), 400, "bad_object_id"),
+		bad("an export of another station", getOf("/api/objects/target@elsewhere/export"), 404, "no_such_station"),
+		bad("an export in HTTP/1.0", "GET /api/objects/target/export HTTP/1.0\r\nHost: localhost\r\n\r\n", 403, "operators_only"),
+		bad("an export from a foreign Host", getOf("/api/objects/target/export", "Host: evil.example"), 403, "unknown_host"),
+		bad("an import under an id that there is", requestOf("PUT", "/api/objects/target/import", zeros), 409, "object_exists"),
+		bad("an import under a bad id", requestOf("PUT", "/api/objects/..%2fmade/import", zeros), 400, "bad_object_id"),
+		bad("an import on another station", requestOf("PUT", "/api/objects/made@elsewhere/import", zeros), 404, "no_such_station"),
 		bad("an import from another site", put(zeros, "Origin: http://evil.example"), 403, "cross_origin"),
-		bad("an import with a foreign parameter", requestOf("PUT", "/objects/made?import=true&force=true", zeros), 400, "unknown_parameter"),
-		bad("an import and a source", requestOf("PUT", "/objects/made?import=true&source=true", zeros), 400, "bad_parameter"),
+		bad("an import with a foreign parameter", requestOf("PUT", "/api/objects/made/import?force=true", zeros), 400, "unknown_parameter"),
+		bad("an import and a source", requestOf("PUT", "/api/objects/made/import?source=true", zeros), 400, "bad_parameter"),
 		bad("a compressed import", put(zeros, "Content-Encoding: gzip"), 415, "unsupported_content_encoding"),
 		bad("an import of chunks that are none", put("x\r\n", "Transfer-Encoding: chunked"), 400, "bad_body"),
 		cutShort(bad("an import whose length is longer than it is", put(zeros[:100], "Content-Length: 1024"), 400, "bad_body")),

@@ -31,7 +31,7 @@ func paths() []badRequest {
 	all := each("path", []string{
 		"/", "//", "///", "/object", "/Objects", "/OBJECTS", "/objects/target//", "/objects/target/x", "//objects", "//objects/target", "/objects//target", "/./objects", "/./objects/target",
 		"/../objects/target", "/objects/../objects/target", "/objects/./target", "/objects/target/..", "/objects/target/.", "/x/../objects", "/objects%2ftarget", "/objects%2Ftarget", "/%6fbjects", "/%6fbjects/target",
-		"/objects%00", "/objects%20", "/objects;x", "/%2e%2e/objects", "/%2e%2e%2f%2e%2e%2fetc%2fpasswd", "/..%2fobjects", "/..;/objects", "/.;/objects/target", "/\\objects", "/%5cobjects", "/objects\\target", "/%c0%ae%c0%ae/objects",
+		"/objects%00", "/objects%20", "/api/objects;x", "/%2e%2e/objects", "/%2e%2e%2f%2e%2e%2fetc%2fpasswd", "/..%2fobjects", "/..;/objects", "/.;/objects/target", "/\\objects", "/%5cobjects", "/objects\\target", "/%c0%ae%c0%ae/objects",
 		"/health/", "/health/ready/", "/healthz", "/Health", "/plugins/x", "/favicon.ico", "/.git/config", "/.env", "/admin", "/cluster", "/debug/pprof/", "/scripts/target.lua", "/data/state/target/state.tsv",
 		"/" + strings.Repeat("a/", 1000), "/" + strings.Repeat("../", 1000) + "etc/passwd", "/%F0%9F%92%A3", "/%ff",
 	}, func(text string) badRequest { return bad("", getOf(text), 404, "no_such_path") })
@@ -69,14 +69,14 @@ func methods() []badRequest {
 		})
 	all = append(all, each("method", []string{"", " GET", "GE T", "GET\t", "G(T", "G\x00T", "GËT", "{}"},
 		func(text string) badRequest { return plain("", requestOf(text, "/objects/target", ""), 400) })...)
-	for _, path := range []string{"/objects", "/plugins", "/health", "/health/ready", "/objects/target?logs=true", "/objects/target?versions=true", "/objects/target?metadata=true", "/objects/target?version=1", "/objects/target?diff=1..1"} {
+	for _, path := range []string{"/api/objects", "/api/plugins", "/health", "/health/ready", "/api/objects/target/logs", "/api/objects/target/versions", "/api/objects/target", "/api/objects/target/versions/1", "/api/objects/target/diff?from=1&to=1"} {
 		for _, method := range []string{"POST", "DELETE"} {
 			all = append(all, bad(method+" "+path, requestOf(method, path, ""), 405, "method_not_allowed"))
 		}
 	}
 	return append(all,
-		bad("GET of a deletion", getOf("/objects/target?object=true"), 405, "method_not_allowed"),
-		bad("POST of a deletion", requestOf("POST", "/objects/target?object=true", ""), 405, "method_not_allowed"),
+		bad("GET of a deletion", getOf("/api/objects/target"), 405, "method_not_allowed"),
+		bad("POST of a deletion", requestOf("POST", "/api/objects/target", ""), 405, "method_not_allowed"),
 		bad("a method that the object lacks", requestOf("PATCH", "/objects/still", ""), 405, "method_not_allowed"),
 		fine("a method in a header is none", requestOf("GET", "/objects/still", "", "X-HTTP-Method-Override: DELETE"), 200),
 	)
@@ -91,7 +91,7 @@ func hosts() []badRequest {
 	}, func(text string) badRequest {
 		return bad("", getOf("/objects/target", "Host: "+text), 403, "unknown_host")
 	})
-	for _, path := range []string{"/objects", "/health", "/plugins", "/absent", "/objects/target?source=true"} {
+	for _, path := range []string{"/api/objects", "/health", "/api/plugins", "/absent", "/api/objects/target/source"} {
 		all = append(all, bad("a foreign Host for "+path, getOf(path, "Host: evil.example"), 403, "unknown_host"))
 	}
 	all = append(all, each("Host", []string{"local host", "localhost/", "localhost@evil.example/", "localhost\x00", "<script>", "localhost\\", "löcalhost", "localhost\"", "user@localhost{}"},
@@ -119,8 +119,8 @@ func origins() []badRequest {
 		return bad("", post("a=1", "Sec-Fetch-Site: "+text, "Origin: http://localhost"), 403, "cross_origin")
 	})...)
 	return append(all,
-		bad("a source from another site", requestOf("PUT", "/objects/target?source=true", `{"code":"function GET() end"}`, "Origin: http://evil.example"), 403, "cross_origin"),
-		bad("a deletion from another site", requestOf("DELETE", "/objects/target?object=true", "", "Origin: null"), 403, "cross_origin"),
+		bad("a source from another site", requestOf("PUT", "/api/objects/target/source", `{"code":"function GET() end"}`, "Origin: http://evil.example"), 403, "cross_origin"),
+		bad("a deletion from another site", requestOf("DELETE", "/api/objects/target", "", "Origin: null"), 403, "cross_origin"),
 		bad("an upload from another site", requestOf("POST", "/objects/target", file("x")+end, typeMultipart, "Sec-Fetch-Site: cross-site"), 403, "cross_origin"),
 		bad("a rollback from another site", requestOf("POST", "/objects/target?action=rollback&version_id=1", "", "Origin: http://evil.example"), 403, "cross_origin"),
 		bad("a method that an override hides", requestOf("POST", "/objects/target", "", "Origin: http://evil.example", "X-HTTP-Method-Override: GET"), 403, "cross_origin"),
@@ -231,7 +231,7 @@ func bodies() []badRequest {
 	return append(all,
 		bad("8 MiB and a byte", post(large, "Content-Type: text/plain"), 413, "too_large"),
 		bad("8 MiB and a byte in chunks", post(chunk(large)+"0\r\n\r\n", "Content-Type: text/plain", "Transfer-Encoding: chunked"), 413, "too_large"),
-		bad("8 MiB and a byte for a source", requestOf("PUT", "/objects/target?source=true", large, typeJSON), 413, "too_large"),
+		bad("8 MiB and a byte for a source", requestOf("PUT", "/api/objects/target/source", large, typeJSON), 413, "too_large"),
 		bad("a length of 2^63-1", post("", "Content-Length: 9223372036854775807"), 413, "too_large"),
 		bad("10,001 fields", post(strings.Repeat("a&", 10_001), typeForm), 413, "too_large"),
 		fine("8 MiB", requestOf("POST", "/objects/still", large[1:], "Content-Type: text/plain"), 200),

@@ -116,7 +116,7 @@ func everything(s *stationtest.Station) map[string]string {
 		}
 		all[path] = a.Body
 	}
-	look("/objects")
+	look("/api/objects")
 	for name := range badObjects {
 		for _, flag := range []string{"source", "state", "logs", "versions", "metadata"} {
 			look("/objects/" + name + "?" + flag + "=true")

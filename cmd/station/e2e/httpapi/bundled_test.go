@@ -114,7 +114,7 @@ func states(s *stationtest.Station, forms []form) map[string]string {
 	for _, f := range forms {
 		if all[f.object] == "" {
 			var v json.RawMessage
-			s.GetJSON("/objects/"+f.object+"?state=true", &v)
+			s.GetJSON("/api/objects/"+f.object+"/state", &v)
 			all[f.object] = string(v)
 		}
 	}

@@ -117,7 +117,7 @@ func (o overHTTP) request(t *testing.T, a inquiry) *http.Request {
 			media, body = formBody(t, a)
 		}
 	case "objects":
-		path = "/objects"
+		path = "/api/objects"
 	case "plugins", "health":
 		path = "/" + a.do
 	case "ready":

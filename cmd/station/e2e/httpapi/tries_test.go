@@ -102,7 +102,7 @@ func (a *attempt) String() string {
 	return fmt.Sprintf("%s %s%s %v %.200q visitor=%v draft=%v", a.method, a.object, a.path, a.header, a.body, a.visitor, a.draft)
 }
 
-// triedAnswer is what POST /try says.
+// triedAnswer is what POST /api/try says.
 type triedAnswer struct {
 	Version int
 	Answer  struct {
@@ -136,7 +136,7 @@ func (v *tries) compare(n int, a *attempt) {
 		}
 	}
 	if draft != nil {
-		v.send("PUT", "/objects/"+a.object+"?source=true", draft)
+		v.send("PUT", "/api/objects/"+a.object+"/source", draft)
 	}
 	r := v.call(a)
 	want, got := answerText(r), triedText(tried)
@@ -148,7 +148,7 @@ func (v *tries) compare(n int, a *attempt) {
 		v.T.Errorf("%d: %v, as a try, would change\n%s\nand really changes\n%s", n, a, changedKeys(tried), newKeys(old, v.keys))
 	}
 	var source struct{ Version int }
-	if v.GetJSON("/objects/"+a.object+"?source=true", &source); tried.Version != source.Version && tried.Version > 0 { // none runs if the body is refused
+	if v.GetJSON("/api/objects/"+a.object+"/source", &source); tried.Version != source.Version && tried.Version > 0 { // none runs if the body is refused
 		v.T.Errorf("%d: %v was tried on version %d and made on %d", n, a, tried.Version, source.Version)
 	}
 	v.learn(a, r)
@@ -160,7 +160,7 @@ func (v *tries) draftOf(a *attempt, n int) map[string]any {
 		return nil
 	}
 	var source struct{ Source string }
-	v.GetJSON("/objects/"+a.object+"?source=true", &source)
+	v.GetJSON("/api/objects/"+a.object+"/source", &source)
 	mended, _, _ := strings.Cut(source.Source, "\n-- mended\n")
 	mended += fmt.Sprintf(`
 -- mended
@@ -193,7 +193,7 @@ func (v *tries) try(a *attempt, draft map[string]any) (tried triedAnswer) {
 	if draft != nil {
 		sent["draft"] = draft
 	}
-	if err := json.Unmarshal(v.send("POST", "/try", sent), &tried); err != nil {
+	if err := json.Unmarshal(v.send("POST", "/api/try", sent), &tried); err != nil {
 		v.T.Fatal(err)
 	}
 	return tried
@@ -257,7 +257,7 @@ func (v *tries) objects() (all []string) {
 			ID string `json:"object_id"`
 		}
 	}
-	v.GetJSON("/objects", &list)
+	v.GetJSON("/api/objects", &list)
 	for _, o := range list.Objects {
 		all = append(all, o.ID)
 	}
@@ -281,14 +281,14 @@ func (v *tries) everything(objects []string) map[string]string {
 		}
 	}
 	all["/metrics"] = strings.Join(figuresOfCalls.FindAllString(v.look("/metrics"), -1), "\n")
-	for _, path := range []string{"/jobs", "/logs?limit=1000", "/objects"} {
+	for _, path := range []string{"/api/jobs", "/api/logs?limit=1000", "/api/objects"} {
 		all[path] = v.look(path)
 	}
-	all["/figures"] = minutes.ReplaceAllString(v.look("/figures"), "")
+	all["/api/stats"] = minutes.ReplaceAllString(v.look("/api/stats"), "")
 	return all
 }
 
-// minutes are what an answer of /figures has of single minutes, which go by.
+// minutes are what an answer of /api/stats has of single minutes, which go by.
 var minutes = regexp.MustCompile(`"since":"[^"]*"|"[a-z0-9_]+_by_minute":\[[^]]*\]`)
 
 // uploads gives the uploads that lie in the data folder. Storage makes those of real calls files when it has time.
@@ -308,7 +308,7 @@ func (v *tries) states(object string) map[string]string {
 	})
 	for _, o := range []string{object, called} {
 		var answer struct{ State map[string]json.RawMessage }
-		if err := json.Unmarshal([]byte(v.look("/objects/"+o+"?state=true")), &answer); err != nil {
+		if err := json.Unmarshal([]byte(v.look("/api/objects/"+o+"/state")), &answer); err != nil {
 			v.T.Fatal(err)
 		}
 		for key, value := range answer.State {

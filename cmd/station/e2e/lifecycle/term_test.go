@@ -105,7 +105,7 @@ func checkTerm(t *testing.T, s *stationtest.Station, clients []*termClient) {
 		keys, known := stored[c.object]
 		if !known {
 			var v struct{ State map[string]any }
-			s.GetJSON("/objects/"+c.object+"?state=true", &v)
+			s.GetJSON("/api/objects/"+c.object+"/state", &v)
 			keys, stored[c.object] = v.State, v.State
 		}
 		n := int(c.answered.Load())

@@ -33,14 +33,14 @@ func TestArchives(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	onTSV.Exchange(http.MethodPut, "/objects/awkward?source=true", bytes.NewReader(text), 0, "Content-Type", "application/json")
+	onTSV.Exchange(http.MethodPut, "/api/objects/awkward/source", bytes.NewReader(text), 0, "Content-Type", "application/json")
 	onTSV.Fetch(http.MethodPost, "/objects/awkward", nil, http.StatusNoContent)
 	onTSV.Fetch(http.MethodDelete, "/objects/awkward", nil, http.StatusNoContent)
-	first := onTSV.Fetch(http.MethodGet, "/objects/awkward?export=true", nil, http.StatusOK)
-	onBolt.Fetch(http.MethodPut, "/objects/moved?import=true", bytes.NewReader(first), http.StatusOK)
-	second := onBolt.Fetch(http.MethodGet, "/objects/moved?export=true", nil, http.StatusOK)
-	onTSV.Fetch(http.MethodPut, "/objects/back?import=true", bytes.NewReader(second), http.StatusOK)
-	third := onTSV.Fetch(http.MethodGet, "/objects/back?export=true", nil, http.StatusOK)
+	first := onTSV.Fetch(http.MethodGet, "/api/objects/awkward/export", nil, http.StatusOK)
+	onBolt.Fetch(http.MethodPut, "/api/objects/moved/import", bytes.NewReader(first), http.StatusOK)
+	second := onBolt.Fetch(http.MethodGet, "/api/objects/moved/export", nil, http.StatusOK)
+	onTSV.Fetch(http.MethodPut, "/api/objects/back/import", bytes.NewReader(second), http.StatusOK)
+	third := onTSV.Fetch(http.MethodGet, "/api/objects/back/export", nil, http.StatusOK)
 	want := parts(t, first)
 	if len(want) < 8 {
 		t.Fatalf("the archive has the parts %v", want)
@@ -55,8 +55,8 @@ func TestArchives(t *testing.T) {
 			t.Errorf("%s answers %q", object, got)
 		}
 		s.Fetch(http.MethodPost, "/objects/"+object, nil, http.StatusNoContent)
-		s.Fetch(http.MethodPut, "/objects/"+object+"?import=true", bytes.NewReader(first), http.StatusConflict)
-		s.Fetch(http.MethodPut, "/objects/cut?import=true", bytes.NewReader(first[:len(first)/2]), http.StatusBadRequest)
+		s.Fetch(http.MethodPut, "/api/objects/"+object+"/import", bytes.NewReader(first), http.StatusConflict)
+		s.Fetch(http.MethodPut, "/api/objects/cut/import", bytes.NewReader(first[:len(first)/2]), http.StatusBadRequest)
 		s.Fetch(http.MethodGet, "/objects/cut", nil, http.StatusNotFound)
 		s.Shutdown()
 	}
@@ -71,12 +71,12 @@ func TestLargeArchive(t *testing.T) {
 	}
 	s := stationtest.LaunchIn(t, work)
 	move := func(to string) {
-		res, err := stationtest.NewClient(t).Get(s.URL + "/objects/large?export=true")
+		res, err := stationtest.NewClient(t).Get(s.URL + "/api/objects/large/export")
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer func() { _ = res.Body.Close() }() // it is read to its end
-		s.Exchange(http.MethodPut, "/objects/"+to+"?import=true", res.Body, 0)
+		s.Exchange(http.MethodPut, "/api/objects/"+to+"/import", res.Body, 0)
 	}
 	putTen(s, "large", 1<<20) // settles what grows once
 	move("settled")

@@ -62,7 +62,7 @@ func TestImportKilled(t *testing.T) {
 	}
 	s := stationtest.LaunchIn(t, work)
 	s.Fetch(http.MethodPost, "/objects/awkward", nil, http.StatusNoContent)
-	whole := s.Fetch(http.MethodGet, "/objects/awkward?export=true", nil, http.StatusOK)
+	whole := s.Fetch(http.MethodGet, "/api/objects/awkward/export", nil, http.StatusOK)
 	c := stationtest.NewClient(t)
 	for _, victim := range []string{"storage", "kernel"} {
 		w, answer := beginImport(s, c, "half", whole[:len(whole)-2048]) // all but the end
@@ -91,8 +91,8 @@ func TestImportKilled(t *testing.T) {
 		stationtest.Until(t, "the station is ready", func() bool { return stationtest.Get(t.Context(), c, s.URL+"/health/ready").Status == http.StatusOK })
 		s.Fetch(http.MethodGet, "/objects/half", nil, http.StatusNotFound)
 	}
-	s.Fetch(http.MethodPut, "/objects/half?import=true", bytes.NewReader(whole), http.StatusOK)
-	if d := cmp.Diff(parts(t, whole), parts(t, s.Fetch(http.MethodGet, "/objects/half?export=true", nil, http.StatusOK))); d != "" {
+	s.Fetch(http.MethodPut, "/api/objects/half/import", bytes.NewReader(whole), http.StatusOK)
+	if d := cmp.Diff(parts(t, whole), parts(t, s.Fetch(http.MethodGet, "/api/objects/half/export", nil, http.StatusOK))); d != "" {
 		t.Errorf("the import that followed (-exported +then):\n%s", d)
 	}
 	s.Shutdown()
@@ -105,7 +105,7 @@ func beginImport(s *stationtest.Station, c *http.Client, object string, begun []
 	failed := make(chan error, 1)
 	go func() {
 		defer r.Close() //nolint:errcheck // it has no error
-		req, err := http.NewRequest(http.MethodPut, s.URL+"/objects/"+object+"?import=true", r)
+		req, err := http.NewRequest(http.MethodPut, s.URL+"/api/objects/"+object+"/import", r)
 		if err != nil {
 			failed <- err
 			return
@@ -126,7 +126,7 @@ func beginImport(s *stationtest.Station, c *http.Client, object string, begun []
 // importRuns reports whether an import of the object has begun: it cannot be deleted.
 func importRuns(s *stationtest.Station, c *http.Client, object string) bool {
 	s.T.Helper()
-	req, err := http.NewRequest(http.MethodDelete, s.URL+"/objects/"+object+"?object=true", nil)
+	req, err := http.NewRequest(http.MethodDelete, s.URL+"/api/objects/"+object+"", nil)
 	if err != nil {
 		s.T.Fatal(err)
 	}

@@ -98,7 +98,7 @@ func sendTen(s *stationtest.Station, object string, each int64) {
 func putTen(s *stationtest.Station, object string, each int64) {
 	s.T.Helper()
 	for n := range 10 {
-		s.Exchange(http.MethodPut, fmt.Sprintf("/objects/%s?file=f%d", object, n), tenth(n, each), 0, "Content-Type", "application/octet-stream")
+		s.Exchange(http.MethodPut, fmt.Sprintf("/api/objects/%s/files/f%d", object, n), tenth(n, each), 0, "Content-Type", "application/octet-stream")
 	}
 }
 
@@ -106,7 +106,7 @@ func putTen(s *stationtest.Station, object string, each int64) {
 func readTen(s *stationtest.Station, object string, each int64) {
 	s.T.Helper()
 	for n := range 10 {
-		path := fmt.Sprintf("/objects/%s?file=f%d", object, n)
+		path := fmt.Sprintf("/api/objects/%s/files/f%d", object, n)
 		whole, half := sha256.New(), sha256.New()
 		if _, err := io.Copy(whole, tenth(n, each)); err != nil {
 			s.T.Fatal(err)

@@ -77,7 +77,7 @@ func TestHostileStation(t *testing.T) {
 	}
 	for _, script := range scripts {
 		var v struct{ State map[string]any }
-		if s.GetJSON("/objects/"+script.Name+"?state=true", &v); len(v.State) > 0 {
+		if s.GetJSON("/api/objects/"+script.Name+"/state", &v); len(v.State) > 0 {
 			t.Errorf("%s left %d keys in its state", script.Name, len(v.State))
 		}
 	}

@@ -20,7 +20,7 @@ import (
 func (c *Cluster) Move(t *testing.T, object string, to *Member) {
 	t.Helper()
 	Until(t, fmt.Sprintf("moving %s to %s", object, to.ID), func() bool {
-		r, err := http.NewRequest(http.MethodPost, c.Running()[0].URL+"/cluster/migrate", strings.NewReader(fmt.Sprintf(`{"object_id":%q,"to_station":%q}`, object, to.ID)))
+		r, err := http.NewRequest(http.MethodPost, c.Running()[0].URL+"/api/cluster/move", strings.NewReader(fmt.Sprintf(`{"object_id":%q,"to_station":%q}`, object, to.ID)))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -142,7 +142,7 @@ type ClusterStation struct {
 // Stations gives what a station says of all in its cluster.
 func (c *Cluster) Stations(m *Member) []ClusterStation {
 	var page struct{ Stations []ClusterStation }
-	if a := c.Request(http.MethodGet, m, "/cluster/stations", ""); a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &page) != nil {
+	if a := c.Request(http.MethodGet, m, "/api/cluster/stations", ""); a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &page) != nil {
 		return nil
 	}
 	return page.Stations
@@ -258,7 +258,7 @@ func (c *Cluster) PutSource(m *Member, object, text string) Result {
 	if err != nil {
 		return Result{Body: err.Error()}
 	}
-	return c.Request(http.MethodPut, m, "/objects/"+object+"?source=true", string(b))
+	return c.Request(http.MethodPut, m, "/api/objects/"+object+"/source", string(b))
 }
 
 // SaveSource saves the source of an object at a station, as soon as there is a leader.
@@ -290,7 +290,7 @@ func (c *Cluster) Source(m *Member, object string) (string, uint64) {
 		Source  string
 		Version uint64
 	}
-	a := c.Request(http.MethodGet, m, "/objects/"+object+"?source=true", "")
+	a := c.Request(http.MethodGet, m, "/api/objects/"+object+"/source", "")
 	if a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &s) != nil {
 		return "", 0
 	}

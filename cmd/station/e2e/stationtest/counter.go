@@ -4,7 +4,7 @@ package stationtest
 func (s *Station) HasRunningCall(object string) bool {
 	s.T.Helper()
 	var v struct{ Running bool }
-	s.GetJSON("/objects/"+object+"?status=true", &v)
+	s.GetJSON("/api/objects/"+object+"/status", &v)
 	return v.Running
 }
 

@@ -62,7 +62,7 @@ func (c *Cluster) Digest(m *Member, object string) string {
 
 // Export reads an export of a station's copy.
 func (c *Cluster) Export(m *Member, object string, read func(io.Reader) error) error {
-	resp, err := c.Client.Get(*m.At.Load() + "/objects/" + object + "@" + m.ID + "?export=true")
+	resp, err := c.Client.Get(*m.At.Load() + "/api/objects/" + object + "@" + m.ID + "/export")
 	if err != nil {
 		return err
 	}
