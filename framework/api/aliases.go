@@ -104,7 +104,7 @@ func isRollbackAction(c *model.Call) bool {
 		return asked // most bodies need not be decoded
 	}
 	var body map[string]json.RawMessage
-	if json.Unmarshal(withoutMark(c.Body), &body) != nil || body["action"] == nil {
+	if json.Unmarshal(trimBOM(c.Body), &body) != nil || body["action"] == nil {
 		return asked
 	}
 	var action string // stays empty for a null
@@ -127,7 +127,7 @@ func (x *exchange) rollbackAlias(object id.Object, c *model.Call) error {
 			return err
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(x.r.Context()), callTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(x.r.Context()), operationTimeout)
 	defer cancel()
 	response, err := x.rollbackTo(ctx, object, request)
 	if err == nil {

@@ -22,10 +22,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// takeBody reads the body of the request into the call: as it came into Body,
+// readCallBody reads the body of the request into the call: as it came into Body,
 // with its Type, and the fields of a form into Form too. A multipart form, whose
 // files pass on as they arrive, leaves Form and Uploads alone.
-func (x *exchange) takeBody(c *model.Call) error {
+func (x *exchange) readCallBody(c *model.Call) error {
 	if x.r.Body == nil || x.r.Body == http.NoBody || x.r.ContentLength == 0 {
 		return nil
 	}
@@ -46,7 +46,7 @@ func (x *exchange) takeBody(c *model.Call) error {
 		}
 	}
 	if isMultipart {
-		return x.takeForm(c, boundary)
+		return x.readForm(c, boundary)
 	}
 	body, err := x.readBody()
 	if err != nil || len(body) == 0 {
@@ -58,7 +58,7 @@ func (x *exchange) takeBody(c *model.Call) error {
 			media = "application/json"
 		}
 	case "", "text/plain": // what browsers call a string that a page sends
-		if looksLikeJSON(body) && json.Valid(withoutMark(body)) && utf8.Valid(body) { // a line of a log may begin so, too
+		if looksLikeJSON(body) && json.Valid(trimBOM(body)) && utf8.Valid(body) { // a line of a log may begin so, too
 			media = "application/json"
 		}
 	case "text/json", "application/csp-report": // older names that are still sent
@@ -77,7 +77,7 @@ func (x *exchange) unpackBody() error {
 	switch strings.ToLower(x.contentEncoding()) {
 	case "gzip", "x-gzip":
 		compressed := http.MaxBytesReader(nil, x.r.Body, 2*x.maxBody()) // endless empty blocks would never reach the other limit
-		x.r.Body, x.r.ContentLength, x.packed = &gzipBody{ReadCloser: compressed}, -1, true
+		x.r.Body, x.r.ContentLength, x.gzipped = &gzipBody{ReadCloser: compressed}, -1, true
 		return nil
 	}
 	return x.plainBody()
@@ -158,12 +158,12 @@ func boundaryOf(s string) string {
 // meant as JSON: curl -d '{"a":1}' says form. No form encoder writes a bare
 // brace or bracket first.
 func looksLikeJSON(body []byte) bool {
-	body = bytes.TrimLeft(withoutMark(body), " \t\r\n")
+	body = bytes.TrimLeft(trimBOM(body), " \t\r\n")
 	return len(body) > 0 && (body[0] == '{' || body[0] == '[')
 }
 
-// withoutMark takes off the byte order mark that .NET and PowerShell write before JSON.
-func withoutMark(body []byte) []byte { return bytes.TrimPrefix(body, []byte("\ufeff")) }
+// trimBOM takes off the byte order mark that .NET and PowerShell write before JSON.
+func trimBOM(body []byte) []byte { return bytes.TrimPrefix(body, []byte("\ufeff")) }
 
 // body is what the client sends, as it arrives. It bounds how slow that may be.
 type body struct {
@@ -201,7 +201,7 @@ func (b *body) Read(p []byte) (int, error) {
 
 // allowance is how long n bytes may take.
 func allowance(n int64) time.Duration {
-	return graceTime + time.Duration(n/minRate)*time.Second + time.Duration(n%minRate)*time.Second/minRate // n may be some GiB
+	return bodyGracePeriod + time.Duration(n/minRate)*time.Second + time.Duration(n%minRate)*time.Second/minRate // n may be some GiB
 }
 
 func bodyError(err error) error {
@@ -300,7 +300,7 @@ func (x *exchange) maxBody() int64 {
 
 func (x *exchange) tooLarge() error {
 	when := ""
-	if x.packed {
+	if x.gzipped {
 		when = " after decompression"
 	}
 	return errs.New(errs.TooLarge, "", "The body is larger than %d bytes%s. Send less, or ask the operator to raise max_body.",

@@ -52,7 +52,7 @@ func (s *slow) Read(p []byte) (int, error) {
 func TestSlowBody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
-		send := func(method, target string, body *slow) (answer, time.Duration) {
+		send := func(method, target string, body *slow) (response, time.Duration) {
 			began := time.Now()
 			body.ResponseRecorder = httptest.NewRecorder()
 			r := httptest.NewRequest(method, "http://localhost"+target, io.NopCloser(body))
@@ -65,8 +65,8 @@ func TestSlowBody(t *testing.T) {
 			for name, body := range map[string]*slow{"silent": {n: 3, rate: 3}, "dripping": {n: 1000, rate: 1}} {
 				got, took := send(c.method, c.target, body)
 				got.wantError(t, 408, "body_timeout")
-				if took < graceTime || took > graceTime+time.Second {
-					t.Errorf("a %s body was given %v, want about %v", name, took, graceTime)
+				if took < bodyGracePeriod || took > bodyGracePeriod+time.Second {
+					t.Errorf("a %s body was given %v, want about %v", name, took, bodyGracePeriod)
 				}
 			}
 			if c.target == "/api/objects/b/import" { // which these bytes are none of
@@ -134,7 +134,7 @@ func TestArchives(t *testing.T) {
 		}
 	}
 	s.do("HEAD", "/api/objects/a/export", "").want(t, 200, "")
-	put := func(object, body string, headers ...string) answer {
+	put := func(object, body string, headers ...string) response {
 		return s.do("PUT", "/api/objects/"+object+"/import", body, headers...)
 	}
 	put("b", archive.body[:len(archive.body)/2]).wantError(t, 400, "bad_archive")
@@ -165,7 +165,7 @@ func TestLimitsOfThePage(t *testing.T) {
 		"streams of changes at once":                      itoa(maxStreams),
 		"fields of a query or form":                       fmt.Sprintf("%d,%03d", maxFields/1000, maxFields%1000),
 		"requests of one visitor's address":               fmt.Sprintf("50 per second (`rate`), and %d seconds' worth at once | they wait for up to %g s, then 429", burst, maxWait.Seconds()),
-		"time for a body":                                 fmt.Sprintf("%g s and 1 s per %d KiB received", graceTime.Seconds(), minRate>>10),
+		"time for a body":                                 fmt.Sprintf("%g s and 1 s per %d KiB received", bodyGracePeriod.Seconds(), minRate>>10),
 		"all bodies above 64 KiB whose calls run or wait": fmt.Sprintf("%d MiB", maxMemory>>20),
 		"all bodies above 64 KiB that are still arriving": fmt.Sprintf("%d GiB", maxDisk>>30),
 		"fields of all multipart forms above 64 KiB":      fmt.Sprintf("%d MiB", maxText>>20),
@@ -227,7 +227,7 @@ func TestZippedBody(t *testing.T) {
 // TestZippedBodyRefused: the limit is for what the body unpacks to, and nothing behind it is unpacked.
 func TestZippedBodyRefused(t *testing.T) {
 	s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
-	post := func(body string, headers ...string) answer {
+	post := func(body string, headers ...string) response {
 		return s.do("POST", "/objects/a", body, append(headers, "Content-Encoding: gzip")...)
 	}
 	post(zipped(t, strings.Repeat("x", maxBody))).want(t, 200, itoa(maxBody))
@@ -264,8 +264,8 @@ func TestBusyStation(t *testing.T) {
 			if _, err := b.Read(make([]byte, 1)); err != nil {
 				t.Fatal(err)
 			}
-			if left := time.Until(w.due); left < graceTime {
-				t.Errorf("the client has %v for the next piece, want %v", left, graceTime)
+			if left := time.Until(w.due); left < bodyGracePeriod {
+				t.Errorf("the client has %v for the next piece, want %v", left, bodyGracePeriod)
 			}
 			time.Sleep(time.Hour)
 		}

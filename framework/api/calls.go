@@ -62,7 +62,7 @@ func (x *exchange) sendCall(ctx context.Context, object id.Object, w *wantedCall
 	defer inner.release()
 	err = inner.allow(call, object)
 	if err == nil {
-		err = inner.takeBody(&c)
+		err = inner.readCallBody(&c)
 	}
 	if err != nil {
 		x.Kernel.DropUploads(&c)

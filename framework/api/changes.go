@@ -32,7 +32,7 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) (fields, er
 		pause(ctx, changesPause-time.Since(began))
 		began = time.Now()
 		q.Wait = max(changesBeat-time.Since(told), 0)
-		look, cancel := context.WithTimeout(ctx, q.Wait+callTime)
+		look, cancel := context.WithTimeout(ctx, q.Wait+operationTimeout)
 		defer cancel()
 		c, err := x.host.Changes(look, q)
 		return func() error {
@@ -70,7 +70,7 @@ func (b *beats) last(ctx context.Context, x *exchange) (fields, error) {
 	if time.Since(b.made) < time.Second {
 		return b.row, nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), callTime) // others want it, too, if the client leaves
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operationTimeout) // others want it, too, if the client leaves
 	defer cancel()
 	row, err := x.beat(ctx)
 	if err == nil {

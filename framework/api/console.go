@@ -39,7 +39,7 @@ func (x *exchange) console(context.Context, id.Object, args) (fields, error) {
 	}
 	header["Content-Type"], header["Cache-Control"] = []string{f.Type}, []string{"no-cache"}
 	header["Vary"], header["Etag"] = []string{"Accept-Encoding"}, []string{f.ETag}
-	if x.has(header["Etag"]) {
+	if x.clientHasETag(header["Etag"]) {
 		x.send(http.StatusNotModified, nil)
 		return nil, nil
 	}

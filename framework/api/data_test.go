@@ -61,7 +61,7 @@ func TestFileOfAnObject(t *testing.T) {
 // TestPutFile: what is put is what was sent, or nothing.
 func TestPutFile(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	put := func(body string, header ...string) answer {
+	put := func(body string, header ...string) response {
 		return s.do("PUT", "/api/objects/a/files/f", body, header...)
 	}
 	status := 201
@@ -106,7 +106,7 @@ func TestPutFile(t *testing.T) {
 // TestPutState: a value is JSON whatever its type says, but for types that cannot be meant so.
 func TestPutState(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	put := func(body string, header ...string) answer {
+	put := func(body string, header ...string) response {
 		return s.do("PUT", "/api/objects/a/state?key=k%20", body, header...)
 	}
 	for i, header := range []string{"X: 1", asJSON, "Content-Type: text/plain", "Content-Type: " + formType, "Content-Type: application/ld+json"} {
@@ -134,7 +134,7 @@ func TestPutState(t *testing.T) {
 func TestStateIfMatch(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	const key = "/api/objects/a/state?key=k"
-	tag := func(a answer) string { return a.Header.Get("ETag") }
+	tag := func(a response) string { return a.Header.Get("ETag") }
 	s.do("PUT", key, "1", "If-Match: *").wantError(t, 412, "precondition_failed")
 	first := tag(s.do("PUT", key, ` { "n" : 1.0 } `, "If-None-Match: *"))
 	read := s.do("GET", key, "")

@@ -47,7 +47,7 @@ type errorPage struct {
 
 // sendErrorPage shows an error to a visitor, or to the operator.
 func (x *exchange) sendErrorPage(status int, e *errs.Error) {
-	p := errorPage{Style: template.CSS(errorStyle), Status: status, Code: e.CodeOf(), Message: x.plainly(status, e), RequestID: x.id}
+	p := errorPage{Style: template.CSS(errorStyle), Status: status, Code: e.CodeOf(), Message: x.visitorMessage(status, e), RequestID: x.id}
 	if p.Operator = !x.isVisitors(); p.Operator && p.Message != e.Text() {
 		p.Cause, p.Traceback = e.Text(), e.Traceback
 	}
@@ -95,13 +95,13 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 	get := func(values []model.Field) ([]byte, error) {
 		return x.Sources.ErrorPage(x.r.Context(), x.Caller, x.Site, values)
 	}
-	if x.trial != nil && x.trial.ErrorPage != nil {
-		get = x.trial.ErrorPage
+	if x.dryRun != nil && x.dryRun.ErrorPage != nil {
+		get = x.dryRun.ErrorPage
 	}
 	page, err := get([]model.Field{
 		{Name: "status", Value: strconv.Itoa(p.Status)}, {Name: "code", Value: p.Code}, {Name: "message", Value: p.Message}, {Name: "request_id", Value: p.RequestID},
 	})
-	if err != nil && x.hidden.Allow() {
+	if err != nil && x.logLimiter.Allow() {
 		x.log.Warn("the error page of an object cannot be shown", "object", x.Site, "request_id", x.id, "error", err)
 	}
 	if len(page) > 0 && p.Cause != "" {
@@ -129,10 +129,10 @@ func (x *exchange) hasStart() bool {
 // isVisitors reports whether a request came from where the station's operator does not.
 func (x *exchange) isVisitors() bool { return x.ObjectsOnly || x.Proxy != "" }
 
-// plainly says to a visitor what an error means for him. What a script says itself is written for him.
-func (x *exchange) plainly(status int, e *errs.Error) string {
+// visitorMessage says to a visitor what an error means for him. What a script says itself is written for him.
+func (x *exchange) visitorMessage(status int, e *errs.Error) string {
 	switch {
-	case x.ran && e.Kind == errs.Refused && e.Message != "" && e.CodeOf() != "no_such_file": // files.response says that to programs
+	case x.invoked && e.Kind == errs.Refused && e.Message != "" && e.CodeOf() != "no_such_file": // files.response says that to programs
 		return e.Message
 	case e.CodeOf() == "unknown_host":
 		return "There is no website at this address."
@@ -141,13 +141,13 @@ func (x *exchange) plainly(status int, e *errs.Error) string {
 	case status == http.StatusMethodNotAllowed && x.r.Method == http.MethodGet:
 		status = http.StatusNotFound
 	}
-	if text, ok := plain[status]; ok {
+	if text, ok := visitorMessages[status]; ok {
 		return text
 	}
 	return "This did not work. Please try again."
 }
 
-var plain = map[int]string{
+var visitorMessages = map[int]string{
 	http.StatusForbidden:             "You may not open this page.",
 	http.StatusNotFound:              "There is no such page.",
 	http.StatusRequestTimeout:        "This took too long. Please try again.",

@@ -22,7 +22,7 @@ route("GET /photo", function() return files.response("photo") end)
 route("POST /order", function() fail(422, "no_name", "Write your name, <b>please</b>.") end)`
 
 // read gives what somebody reads on a page, with the request's id as ID.
-func (a answer) read() string {
+func (a response) read() string {
 	text := regexp.MustCompile(`(?s)<title>.*</style>|<[^>]+>`).ReplaceAllString(a.body, " ")
 	return strings.Join(strings.Fields(strings.ReplaceAll(text, a.Header.Get("X-Request-Id"), "ID")), " ")
 }
@@ -32,7 +32,7 @@ func (a answer) read() string {
 func TestVisitorReadsOneSentence(t *testing.T) {
 	const noPage, start = "There is no such page.", " Go to the start page"
 	s := open(t, "cafe.lua", cafe, "private_one.lua", echo, "broken.lua", "object.access = 'public' x(")
-	door := s.at(server.Serving{ObjectsOnly: true, MaxBody: 10})
+	public := s.at(server.Serving{ObjectsOnly: true, MaxBody: 10})
 	for _, c := range []struct {
 		asks, host string
 		status     int
@@ -56,14 +56,14 @@ func TestVisitorReadsOneSentence(t *testing.T) {
 	} {
 		method, target, _ := strings.Cut(c.asks, " ")
 		target, body, _ := strings.Cut(target, " ")
-		got := door.do(method, target, body, "Host: "+c.host, asBrowser)
+		got := public.do(method, target, body, "Host: "+c.host, asBrowser)
 		if got.StatusCode != c.status || got.read() != c.reads+" Request ID" {
 			t.Errorf("%s of %s gives %d %q, want %d %q", c.asks, c.host, got.StatusCode, got.read(), c.status, c.reads)
 		}
 		if got.Header.Get("Content-Security-Policy") != errorPolicy || got.Header.Get("Cache-Control") != "no-store" {
 			t.Errorf("%s of %s has the headers %v", c.asks, c.host, got.Header)
 		}
-		if got := door.do(method, target, body, "Host: "+c.host, "Accept: */*"); got.Header.Get("Content-Type") != "application/json" || strings.Contains(got.body, "traceback") {
+		if got := public.do(method, target, body, "Host: "+c.host, "Accept: */*"); got.Header.Get("Content-Type") != "application/json" || strings.Contains(got.body, "traceback") {
 			t.Errorf("%s of %s gives a program %s", c.asks, c.host, got.body)
 		}
 	}
@@ -86,8 +86,8 @@ func TestRareErrors(t *testing.T) {
 		{errs.New(errs.Refused, "no_name", ""), "This did not work. "},
 		{&errs.Error{}, "This did not work. "},
 	} {
-		x := exchange{r: &http.Request{Method: http.MethodPost}, ran: true}
-		if got := x.plainly(c.err.HTTPStatus(), c.err); !strings.HasPrefix(got, c.want) {
+		x := exchange{r: &http.Request{Method: http.MethodPost}, invoked: true}
+		if got := x.visitorMessage(c.err.HTTPStatus(), c.err); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%v is %q for a visitor, want %q", c.err, got, c.want)
 		}
 	}
@@ -117,7 +117,7 @@ func TestOperatorReadsOfNothing(t *testing.T) {
 	if got.StatusCode != 200 || !strings.HasPrefix(got.read(), "The script returned nothing") || got.Header.Get("Content-Security-Policy") != errorPolicy {
 		t.Errorf("the operator reads %d %q", got.StatusCode, got.read())
 	}
-	for who, got := range map[string]answer{
+	for who, got := range map[string]response{
 		"a visitor": s.at(server.Serving{ObjectsOnly: true}).do("GET", "/", "", opens...),
 		"a program": s.do("GET", "/", "", "Host: cafe.localhost", asBrowser),
 		"an operator of a script that wants this": s.do("GET", "/stay", "", opens...),
@@ -128,22 +128,22 @@ func TestOperatorReadsOfNothing(t *testing.T) {
 	}
 }
 
-// TestCauseInLog: what a visitor's page does not say is in the log under the request's id, and strangers do not fill that.
+// TestCauseInLog: what a visitor's page does not say is in the log under the request's id, and visitors cannot fill it.
 func TestCauseInLog(t *testing.T) {
 	s := open(t, "private_one.lua", echo, "cafe.lua", cafe)
-	door := s.at(server.Serving{ObjectsOnly: true})
-	door.do("GET", "/", "", "Host: private_one.localhost", asBrowser, "X-Request-Id: mine")
+	public := s.at(server.Serving{ObjectsOnly: true})
+	public.do("GET", "/", "", "Host: private_one.localhost", asBrowser, "X-Request-Id: mine")
 	if got := s.log.String(); !regexp.MustCompile("level=INFO msg=\"request failed\" request_id=mine .*host=private_one.localhost .*`object.access = ").MatchString(got) {
 		t.Errorf("the log has %s", got)
 	}
 	before := strings.Count(s.log.String(), "level=INFO msg=\"request failed\"")
-	door.do("GET", "/bug", "", "Host: cafe.localhost", asBrowser) // which the object's log has
-	door.do("GET", "/", "", "Host: private_one.localhost")        // whose client was told
+	public.do("GET", "/bug", "", "Host: cafe.localhost", asBrowser) // which the object's log has
+	public.do("GET", "/", "", "Host: private_one.localhost")        // whose client was told
 	if n := strings.Count(s.log.String(), "level=INFO msg=\"request failed\""); n != before {
 		t.Errorf("the log has %d entries more", n-before)
 	}
 	for range 1000 {
-		door.do("GET", "/", "", "Host: private_one.localhost", asBrowser)
+		public.do("GET", "/", "", "Host: private_one.localhost", asBrowser)
 	}
 	if n := strings.Count(s.log.String(), "level=INFO msg=\"request failed\""); n > 500 { // 20, and one a second
 		t.Errorf("1000 requests have left %d entries", n)
@@ -157,7 +157,7 @@ const ownPage = `object.error_page = "<h1>Oh no</h1> {{status}} {{code}} {{messa
 // reads the cause below it.
 func TestOwnErrorPage(t *testing.T) {
 	s := open(t, "cafe.lua", ownPage+cafe)
-	door := s.at(server.Serving{ObjectsOnly: true, MaxBody: 10})
+	public := s.at(server.Serving{ObjectsOnly: true, MaxBody: 10})
 	for asks, want := range map[string]string{
 		"GET /mistyped":           "404 no_such_path There is no such page.",
 		"GET /admin":              "404 no_such_path There is no such page.",
@@ -168,7 +168,7 @@ func TestOwnErrorPage(t *testing.T) {
 	} {
 		method, target, _ := strings.Cut(asks, " ")
 		target, body, _ := strings.Cut(target, " ")
-		got := door.do(method, target, body, "Host: cafe.localhost", asBrowser)
+		got := public.do(method, target, body, "Host: cafe.localhost", asBrowser)
 		if got.read() != "Oh no "+want+" ID" || itoa(got.StatusCode) != want[:3] {
 			t.Errorf("%s gives %d %q, want %q", asks, got.StatusCode, got.read(), want)
 		}
@@ -176,7 +176,7 @@ func TestOwnErrorPage(t *testing.T) {
 			t.Errorf("%s has the headers %v", asks, h)
 		}
 	}
-	door.do("GET", "/mistyped", "", "Host: cafe.localhost").wantError(t, 404, "no_such_path") // a program
+	public.do("GET", "/mistyped", "", "Host: cafe.localhost").wantError(t, 404, "no_such_path") // a program
 	if got := s.do("GET", "/bug", "", "Host: cafe.localhost", asBrowser).read(); !regexp.MustCompile("^Oh no 500 .* ID .*500, script_failed cafe.lua:6: boom stack traceback:").MatchString(got) {
 		t.Errorf("the operator reads %q", got)
 	}
@@ -188,10 +188,10 @@ func TestOwnErrorPage(t *testing.T) {
 // TestOwnErrorPageOfPrivateObject: a visitor does not learn from it that the object is there.
 func TestOwnErrorPageOfPrivateObject(t *testing.T) {
 	s := open(t, "secret.lua", ownPage+echo)
-	door := s.at(server.Serving{ObjectsOnly: true})
+	public := s.at(server.Serving{ObjectsOnly: true})
 	for _, path := range []string{"/", "/x"} {
-		there := door.do("GET", path, "", "Host: secret.localhost", asBrowser, "X-Request-Id: 1")
-		absent := door.do("GET", path, "", "Host: nobody.localhost", asBrowser, "X-Request-Id: 1")
+		there := public.do("GET", path, "", "Host: secret.localhost", asBrowser, "X-Request-Id: 1")
+		absent := public.do("GET", path, "", "Host: nobody.localhost", asBrowser, "X-Request-Id: 1")
 		if there.body != absent.body || there.StatusCode != absent.StatusCode {
 			t.Errorf("%s of a private object gives %d %s, and of none %d %s", path, there.StatusCode, there.body, absent.StatusCode, absent.body)
 		}
@@ -219,15 +219,15 @@ func TestOwnErrorPageFails(t *testing.T) {
 func TestOwnErrorPageInCluster(t *testing.T) {
 	c := tie(t, []id.Station{"a", "b"}, "cafe.lua", ownPage+cafe)
 	c.move("cafe", "b")
-	door := c.stations["a"].at(server.Serving{ObjectsOnly: true})
-	got := door.do("GET", "/bug", "", "Host: cafe.localhost", asBrowser)
+	public := c.stations["a"].at(server.Serving{ObjectsOnly: true})
+	got := public.do("GET", "/bug", "", "Host: cafe.localhost", asBrowser)
 	got.wantFrom(t, "b", "a")
 	if text := got.read(); text != "Oh no 500 script_failed This did not work. Please try again. ID" {
 		t.Errorf("a visitor reads %q", text)
 	}
 	must(t, c.peers["b"].Close())
 	_ = c.peers["b"].Broken(t.Context()) // it says why
-	if text := door.do("GET", "/bug", "", "Host: cafe.localhost", asBrowser).read(); text != "Oh no 503 home_down This website is not available right now. Please try again in a moment. ID" {
+	if text := public.do("GET", "/bug", "", "Host: cafe.localhost", asBrowser).read(); text != "Oh no 503 home_down This website is not available right now. Please try again in a moment. ID" {
 		t.Errorf("without the home a visitor reads %q", text)
 	}
 }

@@ -161,7 +161,7 @@ func (s *station) show(media, content string) {
 	}
 }
 
-func TestFileAnswers(t *testing.T) {
+func TestFileResponses(t *testing.T) {
 	s := open(t, "say.lua", shows)
 	s.show("text/plain", "0123456789")
 	modified := s.say("GET", says{}).Header.Get("Last-Modified")

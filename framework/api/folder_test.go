@@ -56,7 +56,7 @@ func (s *station) filesOf(t *testing.T, object string) map[string]string {
 // TestPutFolder: all files of a folder are there, or none.
 func TestPutFolder(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	put := func(body string, header ...string) answer {
+	put := func(body string, header ...string) response {
 		return s.do("PUT", "/api/objects/a/files?prefix=app/", body, header...)
 	}
 	s.do("PUT", "/api/objects/a/files/index.html", "a visitor's")

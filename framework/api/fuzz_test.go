@@ -31,9 +31,9 @@ func FuzzRequest(f *testing.F) {
 		f.Add(text)
 	}
 	s := open(f, "a.lua", "object = { access = 'public' }"+echo)
-	door := s.at(server.Serving{ObjectsOnly: true})
+	public := s.at(server.Serving{ObjectsOnly: true})
 	f.Fuzz(func(t *testing.T, text string) {
-		for _, at := range []*station{s, door} {
+		for _, at := range []*station{s, public} {
 			r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))
 			if err != nil || strings.Contains(r.RequestURI, "changes") { // which has no end
 				return

@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// TestHealthAnswers: what a station says of itself, to the byte.
-func TestHealthAnswers(t *testing.T) {
+// TestHealthResponses: what a station says of itself, to the byte.
+func TestHealthResponses(t *testing.T) {
 	s := open(t)
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.FixedZone("", 3600))
 	well := plugins{{Spec: pluginhost.Spec{Kind: plugin.Storage, Name: "tsv"}, Info: plugin.Info{Version: "v1"}, PID: 7, Since: at}}

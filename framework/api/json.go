@@ -89,7 +89,7 @@ func (f fields) others(object []byte) (rest fields) {
 
 // noOthers refuses an object with fields that the struct lacks, where something else than what was meant would happen. Errors: errs.Invalid.
 func noOthers(body []byte, to any) error {
-	d := json.NewDecoder(bytes.NewReader(withoutMark(body)))
+	d := json.NewDecoder(bytes.NewReader(trimBOM(body)))
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {
 		return errs.New(errs.Invalid, "bad_json", "The body has a field that means nothing here: %s.", strings.TrimPrefix(err.Error(), "json: "))
@@ -132,7 +132,7 @@ func rows[T any](list []T, row func(*T) fields) []fields {
 // text that is not UTF-8, of which encoding/json would make another text.
 func jsonFields(body []byte, what string, to any) error {
 	var sent map[string]json.RawMessage
-	err := json.Unmarshal(withoutMark(body), &sent)
+	err := json.Unmarshal(trimBOM(body), &sent)
 	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
 		err = fmt.Errorf("it is a JSON %s, and must be an object", wrong.Value)
 	}

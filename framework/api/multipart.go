@@ -15,10 +15,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// takeForm reads a multipart form into the call: its fields into Form, and its
+// readForm reads a multipart form into the call: its fields into Form, and its
 // files, which pass to the kernel as they arrive, into Uploads. After an error
 // Uploads holds those that the kernel has.
-func (x *exchange) takeForm(c *model.Call, boundary string) error {
+func (x *exchange) readForm(c *model.Call, boundary string) error {
 	if boundary == "" {
 		return errs.New(errs.Invalid, "bad_form", "The Content-Type of the multipart form names no boundary.")
 	}
@@ -42,9 +42,9 @@ func (x *exchange) takeForm(c *model.Call, boundary string) error {
 			continue // no script could ask for it
 		}
 		if name, isFile := names["filename"]; isFile {
-			err = x.takeFile(c, body, part, field, name)
+			err = x.readFormFile(c, body, part, field, name)
 		} else {
-			err = takeField(c, body, part, field)
+			err = readFormField(c, body, part, field)
 		}
 		if err != nil {
 			return err
@@ -70,7 +70,7 @@ func namesOf(disposition string) map[string]string {
 
 var nameParameter = regexp.MustCompile(`(?i);\s*(name|filename)\s*=\s*("[^"]*"|[^;]*)`)
 
-func takeField(c *model.Call, body *formBody, part *multipart.Part, name string) error {
+func readFormField(c *model.Call, body *formBody, part *multipart.Part, name string) error {
 	value, err := io.ReadAll(part) // body bounds it
 	if err != nil {
 		return body.fault(err)
@@ -79,8 +79,8 @@ func takeField(c *model.Call, body *formBody, part *multipart.Part, name string)
 	return err
 }
 
-// takeFile hands one file to the kernel.
-func (x *exchange) takeFile(c *model.Call, body *formBody, part *multipart.Part, field, name string) error {
+// readFormFile hands one file to the kernel.
+func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.Part, field, name string) error {
 	if c.Method == http.MethodGet || c.Method == http.MethodHead {
 		return errs.New(errs.Invalid, "bad_form", "A %s request cannot upload files; send the form with POST.", c.Method)
 	}
@@ -104,7 +104,7 @@ func (x *exchange) takeFile(c *model.Call, body *formBody, part *multipart.Part,
 	}
 	ctx, cancel := x.detached()
 	defer cancel()
-	if !x.drafted { // a draft may have other handlers than the object
+	if !x.usesDraft { // a draft may have other handlers than the object
 		if err := x.Sources.CheckHandler(ctx, c.Object, c.Method, c.Route); err != nil {
 			return err
 		}
@@ -160,7 +160,7 @@ func (b *formBody) Read(p []byte) (int, error) {
 // bound takes memory for what is no file's, as far as there is any.
 func (b *formBody) bound() error {
 	other := b.read - b.files
-	if other > b.x.maxBody() || b.x.packed && b.read > b.x.maxBody() {
+	if other > b.x.maxBody() || b.x.gzipped && b.read > b.x.maxBody() {
 		return b.x.tooLarge()
 	}
 	for other > b.free {

@@ -49,7 +49,7 @@ func TestTransfersPerClient(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := open(t, "a.lua", transfers)
 				s.do("PUT", "/api/objects/a/files/f", "content")
-				door := s.at(server.Serving{ObjectsOnly: true, UploadsPerClient: 1, DownloadsPerClient: 1})
+				public := s.at(server.Serving{ObjectsOnly: true, UploadsPerClient: 1, DownloadsPerClient: 1})
 				resume := make(chan struct{})
 				for _, address := range []string{"192.0.2.1", "2001:db8::1"} {
 					client := stalledClient{httptest.NewRecorder(), resume}
@@ -60,12 +60,12 @@ func TestTransfersPerClient(t *testing.T) {
 					r.RemoteAddr = "127.0.0.1:9"
 					r.Header.Set("Content-Type", c.contentType)
 					r.Header.Set("X-Forwarded-For", address)
-					go door.sendThrough(client, client.ResponseRecorder, r)
+					go public.sendThrough(client, client.ResponseRecorder, r)
 				}
 				synctest.Wait()
 				check := func(address string, want int) {
 					t.Helper()
-					got := door.do(c.method, "/objects/a"+c.query, c.body, "Content-Type: "+c.contentType, "X-Forwarded-For: "+address)
+					got := public.do(c.method, "/objects/a"+c.query, c.body, "Content-Type: "+c.contentType, "X-Forwarded-For: "+address)
 					if got.StatusCode != want {
 						t.Errorf("%s got %d %.200s, want %d", address, got.StatusCode, got.body, want)
 					}
@@ -75,7 +75,7 @@ func TestTransfersPerClient(t *testing.T) {
 				check("2001:db8::2", 429)
 				check("192.0.2.2", 200)
 				check("2001:db8:0:1::1", 200)
-				door.do("POST", "/objects/a", "small", "X-Forwarded-For: 192.0.2.1").want(t, 200, "x")
+				public.do("POST", "/objects/a", "small", "X-Forwarded-For: 192.0.2.1").want(t, 200, "x")
 				close(resume)
 				synctest.Wait()
 				check("192.0.2.1", 200)
@@ -143,7 +143,7 @@ func TestVisitorBodyLimit(t *testing.T) {
 	for _, visitor := range []string{"X-Forwarded-For: 192.0.2.1", "Sec-Fetch-Site: cross-site"} {
 		s.do("POST", "/objects/a", large[1:], visitor).want(t, 200, "x")
 		s.do("POST", "/objects/a", formPart(`name="f"; filename="f"`, "", large)+formEnd, multiPart, visitor).want(t, 200, "x")
-		for _, got := range []answer{
+		for _, got := range []response{
 			s.do("POST", "/objects/a", large, visitor),
 			s.do("GET", "/objects/a", large, visitor),
 			s.do("POST", "/objects/a", zipped(t, large), "Content-Encoding: gzip", visitor),
@@ -159,13 +159,13 @@ func TestVisitorBodyLimit(t *testing.T) {
 func TestForwardedVisitorLimits(t *testing.T) {
 	c := tie(t, []id.Station{"a", "b"}, "site.lua", transfers)
 	c.move("site", "b")
-	door := c.stations["a"].at(server.Serving{ObjectsOnly: true, MaxVisitorBody: 10, DownloadsPerClient: 1})
+	public := c.stations["a"].at(server.Serving{ObjectsOnly: true, MaxVisitorBody: 10, DownloadsPerClient: 1})
 	greedy := share{client: netip.MustParseAddr("192.0.2.1"), fair: true}
 	must(t, c.stations["b"].Handler.(*listener).visitors.acquire(greedy, downloadSlots, 1, 0))
-	for want, got := range map[int]answer{
-		413: door.do("POST", "/objects/site", "12345678901"),
-		429: door.do("GET", "/objects/site?size=100000", "", "X-Forwarded-For: 192.0.2.1"),
-		200: door.do("GET", "/objects/site?size=100000", "", "X-Forwarded-For: 192.0.2.2"),
+	for want, got := range map[int]response{
+		413: public.do("POST", "/objects/site", "12345678901"),
+		429: public.do("GET", "/objects/site?size=100000", "", "X-Forwarded-For: 192.0.2.1"),
+		200: public.do("GET", "/objects/site?size=100000", "", "X-Forwarded-For: 192.0.2.2"),
 	} {
 		if got.StatusCode != want {
 			t.Errorf("got %d %.200s, want %d", got.StatusCode, got.body, want)

@@ -34,7 +34,7 @@ type says struct {
 }
 
 // say calls a say, at its site where the headers name that.
-func (s *station) say(method string, what says, headers ...string) answer {
+func (s *station) say(method string, what says, headers ...string) response {
 	s.t.Helper()
 	path := "/objects/say"
 	if slices.Contains(headers, "Host: say.localhost") {
@@ -111,7 +111,7 @@ function POST() error("boom") end
 function PUT() return string.rep('x', 2000000) end
 function PATCH() return files.response("none") end`)
 	for _, c := range []struct {
-		got    answer
+		got    response
 		status int
 		from   string
 	}{
@@ -127,7 +127,7 @@ function PATCH() return files.response("none") end`)
 		}
 	}
 	timeout := errs.New(errs.Timeout, "time_limit", "It ran too long.")
-	if x := (exchange{ran: true}); !slices.Equal(x.blame(timeout), fromObject) || !slices.Equal(x.blame(&errs.Error{Kind: errs.Timeout}), fromStation) {
+	if x := (exchange{invoked: true}); !slices.Equal(x.errorSource(timeout), fromObject) || !slices.Equal(x.errorSource(&errs.Error{Kind: errs.Timeout}), fromStation) {
 		t.Error("a script that ran too long is the station's fault, or one that waited is the object's")
 	}
 }

@@ -157,7 +157,7 @@ func (x *exchange) routeCall() error {
 		return err
 	case alias != nil:
 		return x.runAlias(alias, object, station, query)
-	case station == "" && x.leadsToSite(object):
+	case station == "" && x.redirectToSite(object):
 		return nil
 	}
 	return x.invoke(object, station, query)
@@ -223,7 +223,7 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	if err := x.checkStation(station); err != nil {
 		return err
 	}
-	if err := exactQuery(x.r.URL.RawQuery); err != nil {
+	if err := validateQuery(x.r.URL.RawQuery); err != nil {
 		return err
 	}
 	if x.r.Method == http.MethodOptions {
@@ -232,7 +232,7 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	if !served {
 		return notAllowed(x.r.Method, r.methods)
 	}
-	if err := onlyKnown(query, strings.Fields(op.params)); err != nil {
+	if err := checkKnownParams(query, strings.Fields(op.params)); err != nil {
 		return err
 	}
 	a := make(args, len(query))
@@ -247,13 +247,13 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 		defer context.AfterFunc(x.stopped, cancel)()
 	}
 	readOnly := op.readOnly || x.r.Method == http.MethodGet || x.r.Method == http.MethodHead
-	if to := x.elsewhere(op.at, readOnly, object, station); to != "" {
-		return x.passOn(ctx, to, object)
+	if to := x.forwardTarget(op.at, readOnly, object, station); to != "" {
+		return x.forward(ctx, to, object)
 	}
 	if !readOnly { // a change completes even if its client disconnects
 		ctx = context.WithoutCancel(ctx)
 	}
-	if limit := cmp.Or(op.timeout, callTime); limit > 0 {
+	if limit := cmp.Or(op.timeout, operationTimeout); limit > 0 {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, limit)
 		defer cancel()
@@ -266,7 +266,7 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	answer, err := op.serve(x, ctx, object, a)
 	switch {
 	case err != nil || answer == nil:
-	case x.has(x.w.Header()["Etag"]):
+	case x.clientHasETag(x.w.Header()["Etag"]):
 		x.send(http.StatusNotModified, nil)
 	default:
 		x.sendJSON(cmp.Or(x.statusCode, http.StatusOK), append(fields{"status", "ok"}, answer...))
@@ -274,8 +274,8 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	return err
 }
 
-// onlyKnown gives errs.Invalid that names the parameters that are not known.
-func onlyKnown(query []model.Field, known []string) error {
+// checkKnownParams gives errs.Invalid that names the parameters that are not known.
+func checkKnownParams(query []model.Field, known []string) error {
 	if slices.Contains(known, "*") {
 		return nil
 	}

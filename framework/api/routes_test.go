@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/framework/server"
 )
 
-// rowsOfThePage gives the first cell of each row of a table in HTTP.md, with the second.
-func rowsOfThePage(t *testing.T, head string) map[string]string {
+// documentedRows gives the first cell of each row of a table in HTTP.md, with the second.
+func documentedRows(t *testing.T, head string) map[string]string {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join("..", "..", "HTTP.md"))
 	must(t, err)
@@ -33,9 +33,9 @@ func rowsOfThePage(t *testing.T, head string) map[string]string {
 // fillPath replaces the path parameters of a pattern with sample values.
 var fillPath = strings.NewReplacer("{id}", "a", "{n}", "1", "{name}", "f").Replace
 
-// TestRoutesOfThePage compares the table "Paths" of HTTP.md with what is served, both ways.
-func TestRoutesOfThePage(t *testing.T) {
-	named := rowsOfThePage(t, "## Paths\n| path | methods | does |\n|---|---|---|\n")
+// TestRoutesAreDocumented compares the table "Paths" of HTTP.md with what is served, both ways.
+func TestRoutesAreDocumented(t *testing.T) {
+	named := documentedRows(t, "## Paths\n| path | methods | does |\n|---|---|---|\n")
 	served := append(newRouter(), &route{path: callPath, methods: methods})
 	for _, r := range served {
 		if want := strings.Join(r.methods, ", "); named[r.path] != want {
@@ -47,9 +47,9 @@ func TestRoutesOfThePage(t *testing.T) {
 	}
 }
 
-// TestParametersOfThePage checks that HTTP.md lists the query parameters of every GET operation.
-func TestParametersOfThePage(t *testing.T) {
-	rows := rowsOfThePage(t, "\n| | parameters |\n|---|---|\n")
+// TestParametersAreDocumented checks that HTTP.md lists the query parameters of every GET operation.
+func TestParametersAreDocumented(t *testing.T) {
+	rows := documentedRows(t, "\n| | parameters |\n|---|---|\n")
 	for _, op := range operations {
 		path, isGet := strings.CutPrefix(op.pattern, "GET ")
 		if !isGet || op.params == "" {
@@ -124,8 +124,8 @@ func TestRoutesAreSound(t *testing.T) {
 	}
 }
 
-// TestParametersAreThose checks that an operation accepts the parameters in its row and refuses all others.
-func TestParametersAreThose(t *testing.T) {
+// TestUnknownParameters checks that an operation accepts the parameters in its row and refuses all others.
+func TestUnknownParameters(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	for _, op := range operations {
 		if op.timeout == endless { // see TestChangesParameters

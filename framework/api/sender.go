@@ -15,30 +15,30 @@ import (
 type sender string
 
 const (
-	self      sender = "self"       // the site's own page, an address that somebody typed, or a program
-	link      sender = "link"       // a page of another site, which opened this one in a tab
-	crossSite sender = "cross-site" // any other request that a page on another site triggered
+	sameOrigin    sender = "same-origin"     // the site's own page, a typed address, or a client that is not a browser
+	crossSiteLink sender = "cross-site link" // a top-level navigation from another site
+	crossSite     sender = "cross-site"      // any other request from another site's page
 )
 
 // senderOf reads what the browser says, see https://www.w3.org/TR/fetch-metadata/. By plain HTTP from another machine it
 // names no more than the origin, and that of some requests alone.
 func senderOf(r *http.Request) sender {
 	site := first(r, "Sec-Fetch-Site")
-	if isAhead(r) && site != "same-origin" {
+	if isPrefetch(r) && site != "same-origin" {
 		return crossSite
 	}
 	switch site {
 	case "same-origin", "none":
-		return self
+		return sameOrigin
 	case "":
 		if origin := first(r, "Origin"); origin == "" || isOrigin(origin, r.Host) {
-			return self
+			return sameOrigin
 		}
 		return crossSite
 	}
 	reads := r.Method == http.MethodGet || r.Method == http.MethodHead
 	if reads && first(r, "Sec-Fetch-Mode") == "navigate" && first(r, "Sec-Fetch-Dest") == "document" {
-		return link
+		return crossSiteLink
 	}
 	return crossSite
 }
@@ -65,9 +65,9 @@ func isOrigin(origin, host string) bool {
 	return err == nil && strings.EqualFold(u.Host, host)
 }
 
-// isAhead reports whether a browser asks for a page that nobody has opened yet. Whatever page wants that, the request looks as if
+// isPrefetch reports whether a browser asks for a page that nobody has opened yet. Whatever page wants that, the request looks as if
 // somebody had typed the address.
-func isAhead(r *http.Request) bool {
+func isPrefetch(r *http.Request) bool {
 	return strings.Contains(first(r, "Sec-Purpose"), "prefetch") || strings.Contains(first(r, "Purpose"), "prefetch")
 }
 
@@ -85,7 +85,7 @@ var operator = id.Caller{Roles: []string{id.RoleOperator}}
 // findCaller says who sent a request. What came through a proxy may be anybody's, and so may what another site had the
 // browser send.
 func (x *exchange) findCaller() id.Caller {
-	if x.isVisitors() || x.Sender != self {
+	if x.isVisitors() || x.Sender != sameOrigin {
 		return id.Caller{}
 	}
 	return operator

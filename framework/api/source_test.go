@@ -16,7 +16,7 @@ import (
 func versionOf(n int) string { return "function GET() return '" + itoa(n) + "' end" }
 
 // put puts a source into service.
-func (s *station) put(object, code string, headers ...string) answer {
+func (s *station) put(object, code string, headers ...string) response {
 	s.t.Helper()
 	return s.do("PUT", "/api/objects/"+object+"/source", `{"code":"`+code+`"}`, append(headers, asJSON)...)
 }

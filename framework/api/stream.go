@@ -33,7 +33,7 @@ func (x *exchange) stream(ctx context.Context, read func(context.Context) (send 
 	header["Content-Type"] = []string{"text/event-stream"}
 	header["Cache-Control"] = []string{"no-store"}
 	header["X-Accel-Buffering"] = []string{"no"} // for a proxy that would collect events
-	x.begun = true
+	x.headerSent = true
 	x.w.WriteHeader(http.StatusOK)
 	if x.r.Method == http.MethodHead {
 		return nil

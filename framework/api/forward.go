@@ -15,12 +15,12 @@ import (
 // In a cluster each object has one home, the station that runs its calls and has its data. Clients
 // may ask any station: it checks who asks and what he may do, and passes the request on as it came.
 
-// passedHeader tells the other station what this one has found out. Only the listener for stations
+// forwardingHeader tells the other station what this one has found out. Only the listener for stations
 // reads it, so that what a client sends under this name means nothing.
-const passedHeader = "X-Passed-On"
+const forwardingHeader = "X-Passed-On"
 
-// passed is the value of passedHeader, as JSON.
-type passed struct {
+// forwarded is the value of forwardingHeader, as JSON.
+type forwarding struct {
 	From    id.Station // that the client asked
 	Times   int        // that the request was passed on
 	ID      string     // of the request
@@ -28,17 +28,17 @@ type passed struct {
 	Serving server.Serving // of the listener at which the client asked
 }
 
-// maxPassed is how often a request is passed on: a station that was the home until a moment ago
+// maxForwards is how often a request is passed on: a station that was the home until a moment ago
 // may know the new one.
-const maxPassed = 2
+const maxForwards = 2
 
-// passOn has another station answer, until ctx ends.
-func (x *exchange) passOn(ctx context.Context, to id.Station, object id.Object) error {
-	p := passed{From: x.station, ID: x.id, Origin: x.origin, Serving: x.Serving}
-	if x.passed != nil {
-		p.From, p.Times = x.passed.From, x.passed.Times
+// forward has another station answer, until ctx ends.
+func (x *exchange) forward(ctx context.Context, to id.Station, object id.Object) error {
+	p := forwarding{From: x.station, ID: x.id, Origin: x.origin, Serving: x.Serving}
+	if x.forwarded != nil {
+		p.From, p.Times = x.forwarded.From, x.forwarded.Times
 	}
-	if p.Times++; p.Times > maxPassed {
+	if p.Times++; p.Times > maxForwards {
 		return errs.New(errs.Unavailable, "home_unknown", "The stations do not agree yet which one runs the object %q; nothing was changed, try again.", object)
 	}
 	text, err := json.Marshal(p)
@@ -47,33 +47,33 @@ func (x *exchange) passOn(ctx context.Context, to id.Station, object id.Object) 
 	}
 	r := x.r.WithContext(ctx)
 	r.Header = maps.Clone(r.Header)
-	r.Header[passedHeader] = []string{string(text)}
+	r.Header[forwardingHeader] = []string{string(text)}
 	return x.Cluster.ForwardHTTP(x.w, r, to)
 }
 
-// believe takes over what another station has found out about a request. One without that is the
+// acceptForwarded takes over what another station has found out about a request. One without that is the
 // other station's own: it reads a file of this one's copy.
-func (x *exchange) believe() error {
-	x.passed = &passed{}
-	text := x.r.Header.Get(passedHeader)
+func (x *exchange) acceptForwarded() error {
+	x.forwarded = &forwarding{}
+	text := x.r.Header.Get(forwardingHeader)
 	if text == "" {
 		x.id, x.Caller = id.NewRequest(), operator
 		return nil
 	}
-	if err := json.Unmarshal([]byte(text), x.passed); err != nil {
+	if err := json.Unmarshal([]byte(text), x.forwarded); err != nil {
 		x.id = id.NewRequest()
 		return errs.Wrap(errs.Internal, "api.believe", err, "The stations of the cluster do not understand each other; do they run the same version?")
 	}
-	x.id, x.origin = x.passed.ID, x.passed.Origin
-	x.listener = &listener{shared: x.shared, Serving: x.passed.Serving}
-	x.w.Header()["X-Routed-From"] = []string{string(x.passed.From)}
+	x.id, x.origin = x.forwarded.ID, x.forwarded.Origin
+	x.listener = &listener{shared: x.shared, Serving: x.forwarded.Serving}
+	x.w.Header()["X-Routed-From"] = []string{string(x.forwarded.From)}
 	return nil
 }
 
-// elsewhere gives the station that must answer an operation; empty where this one does. Who names
+// forwardTarget gives the station that must answer an operation; empty where this one does. Who names
 // a station looks at its own copy, but a change is made where the object's address without a
 // station makes it.
-func (x *exchange) elsewhere(at placement, readOnly bool, object id.Object, station id.Station) id.Station {
+func (x *exchange) forwardTarget(at placement, readOnly bool, object id.Object, station id.Station) id.Station {
 	switch {
 	case station != "" && readOnly:
 		if station != x.station {

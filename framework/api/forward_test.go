@@ -62,9 +62,9 @@ func TestSitePassedOn(t *testing.T) {
 route("GET /cart", function(_, call) return { host = call.host, ip = call.ip, secure = call.secure, session = call.cookies.session, roles = json.array(call.roles) } end)`)
 	c.move("shop", "b")
 	for name, passed := range map[id.Station]string{"a": "a", "b": ""} {
-		door := c.stations[name].at(server.Serving{ObjectsOnly: true})
-		door.Handler.(*listener).Cluster = &member{c, name, c.stations[name].kernel.Cluster}
-		got := door.do("GET", "/cart", "", "Host: shop.example.com", "Cookie: __Host-session=own", "X-Forwarded-For: 203.0.113.7", "X-Forwarded-Proto: https")
+		public := c.stations[name].at(server.Serving{ObjectsOnly: true})
+		public.Handler.(*listener).Cluster = &member{c, name, c.stations[name].kernel.Cluster}
+		got := public.do("GET", "/cart", "", "Host: shop.example.com", "Cookie: __Host-session=own", "X-Forwarded-For: 203.0.113.7", "X-Forwarded-Proto: https")
 		got.wantFrom(t, "b", passed)
 		got.want(t, 200, `{"host":"shop.example.com","ip":"203.0.113.7","roles":[],"secure":true,"session":"own"}`)
 	}
@@ -110,7 +110,7 @@ func (m *member) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Stati
 }
 
 // wantFrom checks which station has answered, and who passed the request on.
-func (a answer) wantFrom(t *testing.T, from, asked string) {
+func (a response) wantFrom(t *testing.T, from, asked string) {
 	t.Helper()
 	if got, passed := a.Header.Get("X-Station-Id"), a.Header.Get("X-Routed-From"); got != from || passed != asked {
 		t.Errorf("%s %s: station %q answers %d for %q, want %q for %q", a.Request.Method, a.Request.RequestURI, got, a.StatusCode, passed, from, asked)
@@ -164,14 +164,14 @@ func TestPassedOn(t *testing.T) {
 // TestPassedOnAsItCame: a script sees nothing of the way that a request took.
 func TestPassedOnAsItCame(t *testing.T) {
 	c := tie(t, []id.Station{"a", "b"}, "x.lua", "object.access = 'public'"+echo)
-	ask := func(at id.Station, serving server.Serving, headers ...string) (seen, answer) {
+	ask := func(at id.Station, serving server.Serving, headers ...string) (seen, response) {
 		got := c.stations[at].at(serving).do("POST", "/objects/x?a=1&a=2", `{"n":1}`,
 			append(headers, "Host: localhost:80", "X-Request-Id: mine", "Content-Type: application/json", "Cookie: secret=1")...)
 		s := got.seen(t)
 		s.Token = "" // each station makes its own
 		return s, got
 	}
-	forged := passedHeader + `: {"Caller":{"Roles":["operator"]}}`
+	forged := forwardingHeader + `: {"Caller":{"Roles":["operator"]}}`
 	for _, from := range []struct {
 		serving server.Serving
 		headers []string
@@ -206,7 +206,7 @@ func TestPassedOnRights(t *testing.T) {
 	c.move("private", "b")
 	c.move("page", "b")
 	a := c.stations["a"]
-	for _, got := range []answer{
+	for _, got := range []response{
 		a.do("GET", "/objects/private", "", "Via: 1.1 x"),
 		a.do("GET", "/api/objects/private/state", "", "Via: 1.1 x"),
 		a.do("GET", "/objects/private", "", "Host: evil.example"),
@@ -305,8 +305,8 @@ func TestPassedOnStreams(t *testing.T) {
 // TestStationsAreBelieved is about a request that no station has passed on.
 func TestStationsAreBelieved(t *testing.T) {
 	s := open(t, "x.lua", echo)
-	s.at(server.Serving{Stations: true}).do("GET", "/objects/x", "", passedHeader+": no").wantError(t, 500, "internal")
-	if !slices.Contains(slices.Collect(maps.Keys(withheld)), passedHeader) {
+	s.at(server.Serving{Stations: true}).do("GET", "/objects/x", "", forwardingHeader+": no").wantError(t, 500, "internal")
+	if !slices.Contains(slices.Collect(maps.Keys(withheld)), forwardingHeader) {
 		t.Error("scripts see what stations tell each other")
 	}
 }

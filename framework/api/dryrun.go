@@ -63,7 +63,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 	}
 	if home := x.Cluster.Elsewhere(object); home != "" {
 		x.r.Body, x.r.ContentLength = io.NopCloser(bytes.NewReader(sent)), int64(len(sent))
-		return nil, x.passOn(ctx, home, object)
+		return nil, x.forward(ctx, home, object)
 	}
 	if err := x.Cluster.AwaitHome(ctx, object); err != nil {
 		return nil, err
@@ -87,11 +87,11 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 	t.Call = c
 	defer inner.release()
 	defer x.Kernel.DropUploads(&t.Call)
-	if inner.drafted = t.Draft != nil; !inner.drafted { // the draft says itself who may call it
+	if inner.usesDraft = t.Draft != nil; !inner.usesDraft { // the draft says itself who may call it
 		err = inner.allow(call, object)
 	}
 	if err == nil {
-		err = inner.takeBody(&t.Call)
+		err = inner.readCallBody(&t.Call)
 	}
 	if err != nil { // as the client of the real call would read it
 		return x.triedRow(ctx, &model.Tried{Call: t.Call, Err: err}), nil
@@ -144,7 +144,7 @@ func (x *exchange) described(ctx context.Context, object id.Object, w *wantedCal
 func (x *exchange) inside(object id.Object, r *http.Request, caller id.Caller) *exchange {
 	inner := &exchange{
 		listener: x.listener, w: &recorder{header: http.Header{}}, r: r, id: x.id, simulated: true,
-		origin: origin{Sender: self, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
+		origin: origin{Sender: sameOrigin, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
 	}
 	if !caller.Has(id.RoleOperator) {
 		inner.Proxy = "X-Forwarded-For" // so that an error page says what visitors read
@@ -301,7 +301,7 @@ func headerRow(header []model.Field) (row fields) {
 func (x *exchange) answerOf(ctx context.Context, c *model.Call, r model.Result, err error, trial *model.Tried) fields {
 	inner := x.inside(c.Object, requestOf(ctx, c), c.Caller)
 	defer inner.release()
-	inner.ran, inner.trial = true, trial
+	inner.invoked, inner.dryRun = true, trial
 	if c.Job != nil { // nobody gets what its function returns
 		r.Status = http.StatusNoContent
 	}

@@ -46,7 +46,7 @@ func TestWrongTries(t *testing.T) {
 // TestTryUploadWithDraft: a draft gets a file that the object would refuse, also one of a new object, and nothing of it stays.
 func TestTryUploadWithDraft(t *testing.T) {
 	s := open(t, "a.lua", `function GET() end`)
-	trial := func(object, code string) answer {
+	trial := func(object, code string) response {
 		return s.do("POST", "/api/try", `{"object_id": "`+object+`", "method": "POST", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
 			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n", "draft": {"code": "`+code+`"}}`)
 	}
@@ -81,8 +81,8 @@ func TestNewCall(t *testing.T) {
 			state.set(request.id, request.n)
 			return (call.files.cat and call.files.cat.name or "") .. (call.host or "")
 		end)`)
-	send := func(body string) answer { return s.do("POST", "/api/objects/a/calls", body) }
-	has := func(a answer, texts ...string) {
+	send := func(body string) response { return s.do("POST", "/api/objects/a/calls", body) }
+	has := func(a response, texts ...string) {
 		t.Helper()
 		for _, text := range texts {
 			if a.StatusCode != http.StatusOK || !strings.Contains(a.body, text) {
@@ -117,7 +117,7 @@ func TestReplayIsMasked(t *testing.T) {
 	draft := func(code string) string {
 		return `{"object_id": "a", "repeat": "night", "draft": {"code": ` + strconv.Quote(code) + `}}`
 	}
-	for what, a := range map[string]answer{
+	for what, a := range map[string]response{
 		"a draft":           s.do("POST", "/api/try", draft(echo)),
 		"a draft that asks": s.do("POST", "/api/try", draft(strings.Replace(echo, "request.asks", "true", 1))),
 	} {

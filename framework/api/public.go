@@ -15,12 +15,9 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// The door is a listener with serves = "objects", at which visitors call public objects.
-// Nothing else of the station exists there: what asks the station elsewhere, such as
-// ?state=true, is a parameter of the object's.
-
-// atDoor answers a visitor.
-func (x *exchange) atDoor() error {
+// servePublic serves a request to the public listener, the one with serves = "objects". It offers only /health and calls
+// of public objects. The API and its aliases do not exist there, so ?state=true is an ordinary parameter for the script.
+func (x *exchange) servePublic() error {
 	if x.path() == "/health" {
 		return x.run(x.routes.byPattern("/health"), "", "", nil)
 	}
@@ -45,11 +42,11 @@ func (x *exchange) checkRate() error {
 	if !x.ObjectsOnly || x.Rate == 0 {
 		return nil
 	}
-	return x.limits.admit(x.r.Context(), x.Client)
+	return x.limiter.admit(x.r.Context(), x.Client)
 }
 
-// limits bounds what each client address asks for, see https://en.wikipedia.org/wiki/Token_bucket.
-type limits struct {
+// rateLimiter bounds what each client address asks for, see https://en.wikipedia.org/wiki/Token_bucket.
+type rateLimiter struct {
 	perSecond int
 	clients   *lru.Cache[netip.Addr, *rate.Limiter]
 }
@@ -60,18 +57,18 @@ const (
 	maxWait    = 5 * time.Second // for those beyond that: a browser sends few at once, and so the others later
 )
 
-// newLimits gives limits of so many requests per second, 0 for none.
-func newLimits(perSecond int) *limits {
+// newRateLimiter gives limits of so many requests per second, 0 for none.
+func newRateLimiter(perSecond int) *rateLimiter {
 	clients, err := lru.New[netip.Addr, *rate.Limiter](maxClients)
 	if err != nil {
 		panic(err) // it wants a positive size
 	}
-	return &limits{perSecond, clients}
+	return &rateLimiter{perSecond, clients}
 }
 
 // admit has the request of a client who asks too fast wait for its turn, and refuses it if that is too far away.
 // Of IPv6 the first half of an address counts: a client has all addresses of the other. Errors: errs.Busy.
-func (l *limits) admit(ctx context.Context, client netip.Addr) error {
+func (l *rateLimiter) admit(ctx context.Context, client netip.Addr) error {
 	if l.perSecond == 0 {
 		return nil
 	}

@@ -20,7 +20,7 @@ import (
 func TestRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const perSecond = 4
-		l := newLimits(perSecond)
+		l := newRateLimiter(perSecond)
 		ada, eve := parseAddress("192.0.2.1:7"), parseAddress("192.0.2.2:7")
 		began := time.Now()
 		admitted := make(chan time.Duration, 1000)
@@ -48,7 +48,7 @@ func TestRate(t *testing.T) {
 			t.Errorf("%d requests are admitted in %v", n, time.Since(began))
 		}
 		for range 1000 {
-			if err := newLimits(0).admit(t.Context(), eve); err != nil {
+			if err := newRateLimiter(0).admit(t.Context(), eve); err != nil {
 				t.Fatalf("without a limit: %v", err)
 			}
 		}
@@ -60,7 +60,7 @@ func TestRate(t *testing.T) {
 func TestRateOfPage(t *testing.T) {
 	for _, connections := range []int{6, 100} {
 		synctest.Test(t, func(t *testing.T) {
-			l, began := newLimits(50), time.Now() // the default of the setting
+			l, began := newRateLimiter(50), time.Now() // the default of the setting
 			for page := range 5 {
 				var all sync.WaitGroup
 				var left atomic.Int64
@@ -83,19 +83,19 @@ func TestRateOfPage(t *testing.T) {
 	}
 }
 
-// TestRateAtDoor: what is counted are requests of any kind, by the address behind the proxy,
+// TestPublicRateLimit: what is counted are requests of any kind, by the address behind the proxy,
 // which a client cannot choose.
-func TestRateAtDoor(t *testing.T) { synctest.Test(t, rateAtDoor) }
+func TestPublicRateLimit(t *testing.T) { synctest.Test(t, publicRateLimit) }
 
-func rateAtDoor(t *testing.T) {
+func publicRateLimit(t *testing.T) {
 	s := open(t, "a.lua", "object.access = 'public'"+echo)
-	door := s.at(server.Serving{ObjectsOnly: true, Rate: 1})
+	public := s.at(server.Serving{ObjectsOnly: true, Rate: 1})
 	paths := []string{"/objects/a", "/health", "/nothing", "/objects/b"}
 	var refused atomic.Int64
 	var all sync.WaitGroup
 	for i := range 100 {
 		all.Go(func() {
-			got := door.do("GET", paths[i%len(paths)], "", "X-Forwarded-For: 198.51.100."+itoa(i)+", 192.0.2.1")
+			got := public.do("GET", paths[i%len(paths)], "", "X-Forwarded-For: 198.51.100."+itoa(i)+", 192.0.2.1")
 			if got.StatusCode != http.StatusTooManyRequests {
 				return
 			}
@@ -108,7 +108,7 @@ func rateAtDoor(t *testing.T) {
 	}
 	synctest.Wait()
 	began := time.Now()
-	door.do("GET", "/objects/a", "", "X-Forwarded-For: 192.0.2.2").seen(t)
+	public.do("GET", "/objects/a", "", "X-Forwarded-For: 192.0.2.2").seen(t)
 	s.do("GET", "/objects/a", "", "X-Forwarded-For: 192.0.2.1").seen(t) // operators' listener
 	if took := time.Since(began); took > 0 {
 		t.Errorf("others waited for %v", took)
@@ -160,7 +160,7 @@ func TestClientWithoutAddress(t *testing.T) {
 
 // TestRateOfIPv6: a client has all addresses of the second half.
 func TestRateOfIPv6(t *testing.T) {
-	l := newLimits(1)
+	l := newRateLimiter(1)
 	for i, client := range []string{"2001:db8:1:2::1", "2001:db8:1:2:3:4:5:6", "2001:db8:1:3::1"} {
 		if err := l.admit(t.Context(), netip.MustParseAddr(client)); err != nil || l.clients.Len() != 1+i/2 {
 			t.Errorf("after %s %d clients are known, %v", client, l.clients.Len(), err)
