@@ -117,7 +117,7 @@ func benchmarkBoth(b *testing.B, name, source string) {
 		l := DefaultLimits()
 		l.Steps, l.Time = 1<<60, 1<<60
 		vm := loadWith(b, source, l)
-		vm.Begin(b.Context(), nil)
+		vm.StartCall(b.Context(), nil)
 		benchmarkCall(b, vm.State, vm.handlers["GET"])
 	})
 	b.Run(name+"/library", func(b *testing.B) {

@@ -126,9 +126,9 @@ func literal(s string) string {
 	return b.String() + `"`
 }
 
-func (g *gen) text(most int) string {
+func (g *gen) text(limit int) string {
 	var b strings.Builder
-	for range g.IntN(most + 1) {
+	for range g.IntN(limit + 1) {
 		b.WriteString(g.one("a", "b", "c", "a", "b", "A", "Z", "0", "7", " ", "\n", "\t", "-", "_", ".", ",", "=", "%", "(", ")", "[", "]", "é", "\x00", "\xff", "ab"))
 	}
 	return b.String()

@@ -46,8 +46,8 @@ func (vm *VM) checkErrorPage() error {
 func FillErrorPage(template string, values []model.Field, limits Limits) ([]byte, error) {
 	vm := engine.New(environment(), limits.Limits)
 	defer vm.Close()
-	vm.Begin(context.Background(), nil)
-	defer vm.End()
+	vm.StartCall(context.Background(), nil)
+	defer vm.FinishCall()
 	return engine.Run(vm, func(L *lua.LState) ([]byte, error) {
 		t := L.NewTable()
 		for _, v := range values {

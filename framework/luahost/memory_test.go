@@ -195,7 +195,7 @@ func TestMemoryBombs(t *testing.T) {
 			if err != nil {
 				t.Errorf("%s\n got %v (%s), with %d MiB", c.below, err, err.CodeOf(), below>>20)
 			}
-			if most := int64(4 * 32 << 20); more > most || below > most {
+			if limit := int64(4 * 32 << 20); more > limit || below > limit {
 				t.Errorf("%s\n the process held %d MiB, below the limit %d MiB", c.bomb, more>>20, below>>20)
 			}
 			t.Logf("bomb %d MiB, below %d MiB", more>>20, below>>20)

@@ -196,7 +196,7 @@ func hostileText(t *testing.T, body, code string, steps int64, limit time.Durati
 // and what an iterator keeps is seen by who walks over the values.
 func TestPartsAreCopies(t *testing.T) {
 	vm := load(t, "")
-	vm.Begin(t.Context(), nil)
+	vm.StartCall(t.Context(), nil)
 	L, text := vm.State, strings.Repeat("some text ", 1000)
 	run := func(fn lua.LValue, args ...lua.LValue) lua.LValue {
 		if err := L.CallByParam(lua.P{Fn: fn, NRet: 1, Protect: true}, args...); err != nil {

@@ -153,12 +153,12 @@ func (s *told) Info() plugin.Info {
 	return i
 }
 
-func (s *told) Figures(ctx context.Context) []plugin.Figure {
-	list := s.Storage.Figures(ctx)
+func (s *told) Metrics(ctx context.Context) []plugin.Metric {
+	list := s.Storage.Metrics(ctx)
 	switch s.how {
-	case "silent about its figures":
+	case "silent about its metrics":
 		<-make(chan struct{})
-	case "unsound figures":
+	case "unsound metrics":
 		list[0].Name = "Not a name"
 	}
 	return list

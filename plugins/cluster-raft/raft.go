@@ -131,8 +131,8 @@ func (r *Raft) Seat(_ context.Context, s cluster.Seat) error {
 	return n.seat(s)
 }
 
-// Figures implements plugin.Plugin.
-func (r *Raft) Figures(context.Context) []plugin.Figure {
+// Metrics implements plugin.Plugin.
+func (r *Raft) Metrics(context.Context) []plugin.Metric {
 	var term, index, leads float64
 	if n := r.node.Load(); n != nil {
 		term, index = float64(n.raft.CurrentTerm()), float64(n.raft.CommitIndex())
@@ -140,7 +140,7 @@ func (r *Raft) Figures(context.Context) []plugin.Figure {
 			leads = 1
 		}
 	}
-	return []plugin.Figure{
+	return []plugin.Metric{
 		{Name: "term", Help: "Number of the newest election that this station knows of.", Type: plugin.Gauge, Samples: plugin.One(term)},
 		{Name: "commit_index", Help: "Number of the newest entry that the stations agreed on.", Type: plugin.Gauge, Samples: plugin.One(index)},
 		{Name: "leader", Help: "1 if this station leads the cluster.", Type: plugin.Gauge, Samples: plugin.One(leads)},

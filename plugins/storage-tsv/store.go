@@ -27,7 +27,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Figures; DESIGN.md says where they come from.
+// Limits and timings; DESIGN.md says where they come from.
 const (
 	segmentSize     = 16 << 20              // bytes after which a journal segment is full
 	logSize         = 1 << 20               // bytes after which a file of a log is closed: a search by time reads one
@@ -389,10 +389,10 @@ func (s *Store) opened(took time.Duration) {
 	}
 }
 
-// Figures implements plugin.Plugin. It reads memory alone.
-func (s *Store) Figures(context.Context) []plugin.Figure {
-	return []plugin.Figure{
-		s.journal.Syncs.Figure("fsync_seconds", "How long the disk took to make a part of the journal durable."),
+// Metrics implements plugin.Plugin. It reads memory alone.
+func (s *Store) Metrics(context.Context) []plugin.Metric {
+	return []plugin.Metric{
+		s.journal.Syncs.Metric("fsync_seconds", "How long the disk took to make a part of the journal durable."),
 		{Name: "journal_written_bytes_total", Help: "Bytes that were written to the journal.", Type: plugin.Counter, Samples: plugin.One(float64(s.journal.Written.Load()))},
 		{Name: "journal_segments", Help: "Files of the journal that are not flushed yet, the one that grows included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.journal.Files.Load()))},
 		{Name: "objects", Help: "Objects that the storage knows, deleted ones and modules included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.objects.len()))},

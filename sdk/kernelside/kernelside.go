@@ -21,7 +21,7 @@ import (
 
 // ProtocolVersion is the version of the contracts. A kernel and a plugin that
 // share none refuse each other at the handshake, and say which they have.
-const ProtocolVersion = 10
+const ProtocolVersion = 11
 
 // Handshake tells a plugin that a station started it. It is no secret.
 var Handshake = goplugin.HandshakeConfig{

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 )
 
-// Buckets counts observations for a Figure of the type Histogram. It is safe for
+// Buckets counts observations for a Metric of the type Histogram. It is safe for
 // concurrent use, and costs some nanoseconds an observation.
 type Buckets struct {
 	bounds []float64
@@ -39,11 +39,11 @@ func (b *Buckets) Observe(v float64) {
 	}
 }
 
-// Figure gives what was counted as a figure.
-func (b *Buckets) Figure(name, help string) Figure {
+// Metric returns the observations as a histogram.
+func (b *Buckets) Metric(name, help string) Metric {
 	s := Sample{Value: math.Float64frombits(b.sum.Load()), Counts: make([]uint64, len(b.counts))}
 	for i := range b.counts {
 		s.Counts[i] = b.counts[i].Load()
 	}
-	return Figure{Name: name, Help: help, Type: Histogram, Bounds: b.bounds, Samples: []Sample{s}}
+	return Metric{Name: name, Help: help, Type: Histogram, Bounds: b.bounds, Samples: []Sample{s}}
 }

@@ -16,7 +16,7 @@ type Serve func(ctx context.Context, ln net.Listener, station http.Handler) erro
 // serves. Info's Kind is filled in. Errors of both functions are shown to the station's operator,
 // whole: say what is wrong and what to do.
 //
-// A transport that has figures to report, or that can be unwell and go on, implements Transport itself.
+// A transport that has metrics to report, or that can be unwell and go on, implements Transport itself.
 func New(info plugin.Info, configure func(options plugin.Values) (Serve, error)) Transport {
 	info.Kind = plugin.Transport
 	return &simple{info: info, configure: configure}
@@ -30,7 +30,7 @@ type simple struct {
 
 func (s *simple) Info() plugin.Info                     { return s.info }
 func (*simple) Health(context.Context) plugin.Health    { return plugin.Health{OK: true} }
-func (*simple) Figures(context.Context) []plugin.Figure { return nil }
+func (*simple) Metrics(context.Context) []plugin.Metric { return nil }
 func (*simple) Close(context.Context) error             { return nil }
 
 func (s *simple) Configure(_ context.Context, c plugin.Config) error {

@@ -35,8 +35,8 @@ func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger,
 		}
 		page.Gauge("station_plugin_up", "Whether a plugin is healthy and responding.", up, "kind", kind, "plugin", name)
 		page.Counter("station_plugin_restarts_total", "How often a plugin was started again, in vain too.", float64(s.Restarts), "kind", kind, "plugin", name)
-		for j := range r.Figures {
-			page.Figure("station_"+kind+"_"+r.Figures[j].Name, &r.Figures[j], "plugin", name)
+		for j := range r.Metrics {
+			page.Metric("station_"+kind+"_"+r.Metrics[j].Name, &r.Metrics[j], "plugin", name)
 		}
 		if s.PID != 0 {
 			showProcess(ctx, page, process, s.PID, r.Runtime)
@@ -45,7 +45,7 @@ func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger,
 }
 
 // showProcess asks the system for a process. What it does not tell, or of one that has just ended, is left
-// out: the figures of the others count.
+// out: the metrics of the others count.
 func showProcess(ctx context.Context, page *metrics.Page, name string, pid int, r plugin.Runtime) {
 	p := process.Process{Pid: int32(pid)}
 	if t, err := p.TimesWithContext(ctx); err == nil {

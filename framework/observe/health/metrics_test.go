@@ -17,10 +17,10 @@ func TestMeasure(t *testing.T) {
 	status := func(kind plugin.Kind, name string, pid int) pluginhost.Status {
 		return pluginhost.Status{Spec: pluginhost.Spec{Kind: kind, Name: name}, PID: pid, Restarts: 2}
 	}
-	requests := []plugin.Figure{{Name: "requests_total", Help: "Requests.", Type: plugin.Counter, Samples: plugin.One(7)}}
+	requests := []plugin.Metric{{Name: "requests_total", Help: "Requests.", Type: plugin.Counter, Samples: plugin.One(7)}}
 	var p metrics.Page
 	Measure(t.Context(), []pluginhost.Report{
-		{Status: status(plugin.Transport, "http", os.Getpid()), Figures: requests, Runtime: plugin.Runtime{Goroutines: 8}},
+		{Status: status(plugin.Transport, "http", os.Getpid()), Metrics: requests, Runtime: plugin.Runtime{Goroutines: 8}},
 		{Status: status(plugin.Transport, "http", os.Getpid()), Err: errors.New("silent")},
 		{Status: status(plugin.Storage, "tsv", 0), Err: errors.New("down")},
 	}, slog.New(slog.DiscardHandler), &p)

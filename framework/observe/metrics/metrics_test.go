@@ -32,16 +32,16 @@ func TestPage(t *testing.T) {
 	commits.Batch(3, 2, time.Millisecond)
 	wait := plugin.NewBuckets(0.1, 1)
 	wait.Observe(0.5)
-	waits := wait.Figure("fsync_seconds", "Syncs.")
+	waits := wait.Metric("fsync_seconds", "Syncs.")
 	var p Page
 	p.Calls(calls)
 	p.Commits(commits)
 	p.Gauge("station_info", "This.", 1, "station", "here", "version", "1.2.3")
-	p.Figure("station_storage_fsync_seconds", &waits, "plugin", "tsv")
-	p.Figure("station_transport_requests_total", &plugin.Figure{
+	p.Metric("station_storage_fsync_seconds", &waits, "plugin", "tsv")
+	p.Metric("station_transport_requests_total", &plugin.Metric{
 		Help: "Requests.", Type: plugin.Counter, Label: "status", Samples: []plugin.Sample{{Label: "2xx", Value: 7}, {Label: "5xx", Value: 1}},
 	}, "plugin", "http")
-	p.Figure("station_transport_requests_total", &plugin.Figure{Help: "Something else.", Type: plugin.Counter, Samples: plugin.One(9)}, "plugin", "other")
+	p.Metric("station_transport_requests_total", &plugin.Metric{Help: "Something else.", Type: plugin.Counter, Samples: plugin.One(9)}, "plugin", "other")
 	text := text(t, &p)
 	for _, want := range []string{
 		`station_calls_total{class="shop",method="GET",outcome="ok"} 1`,

@@ -14,7 +14,7 @@ import (
 // Page is a page that Prometheus reads. Labels are names and values by turns.
 type Page struct {
 	all   []prometheus.Metric
-	shown map[string]*plugin.Figure // the first of each name
+	shown map[string]*plugin.Metric // the first of each name
 }
 
 // Gauge shows a value that rises and falls.
@@ -39,10 +39,10 @@ func split(labels []string) (names, values []string) {
 	return names, values
 }
 
-// Figure shows what a plugin reports under a name. If another plugin means something else by the name, it is left out.
-func (p *Page) Figure(name string, f *plugin.Figure, labels ...string) {
+// Metric adds a plugin's metric under name. It skips the metric if another plugin has defined that name differently.
+func (p *Page) Metric(name string, f *plugin.Metric, labels ...string) {
 	if p.shown == nil {
-		p.shown = map[string]*plugin.Figure{}
+		p.shown = map[string]*plugin.Metric{}
 	}
 	if p.shown[name] == nil {
 		p.shown[name] = f
@@ -90,8 +90,8 @@ func (p *Page) Calls(c *Calls) {
 				p.Counter("station_calls_total", "Calls of objects, those that other objects make included, by the kind of their error or ok.",
 					float64(n), "class", class.name, "method", methods[i], "outcome", outcome)
 			}
-			took := t.seconds.Figure("", "How long calls took, their waiting included.")
-			p.Figure("station_call_duration_seconds", &took, "class", class.name, "method", methods[i])
+			took := t.seconds.Metric("", "How long calls took, their waiting included.")
+			p.Metric("station_call_duration_seconds", &took, "class", class.name, "method", methods[i])
 		}
 	}
 }
@@ -101,10 +101,10 @@ func (p *Page) Commits(c *Commits) {
 	const help = "Commits that storage has answered for."
 	p.Counter("station_commits_total", help, float64(c.durable.Load()), "outcome", "durable")
 	p.Counter("station_commits_total", help, float64(c.failed.Load()), "outcome", "failed")
-	size := c.size.Figure("", "How many commits went to storage at once.")
-	p.Figure("station_commit_batch_size", &size)
-	took := c.seconds.Figure("", "How long storage took to answer for a batch of commits, with those before it.")
-	p.Figure("station_commit_duration_seconds", &took)
+	size := c.size.Metric("", "How many commits went to storage at once.")
+	p.Metric("station_commit_batch_size", &size)
+	took := c.seconds.Metric("", "How long storage took to answer for a batch of commits, with those before it.")
+	p.Metric("station_commit_duration_seconds", &took)
 }
 
 // Text gives the page in the text format of Prometheus (version 0.0.4).

@@ -23,7 +23,7 @@ func checkPlugin(s *subject) {
 	}
 	c := s.config
 	c.DataDir = s.TempDir()
-	plugintest.Check(s.Context(), s, plugin.Cluster, func() plugin.Plugin { return s.fresh() }, c, s.Cluster, func() { s.change(put("figures", "figures", "1")) })
+	plugintest.Check(s.Context(), s, plugin.Cluster, func() plugin.Plugin { return s.fresh() }, c, s.Cluster, func() { s.change(put("metrics", "metrics", "1")) })
 }
 
 // steps are changes in their order, and whether they are applied.

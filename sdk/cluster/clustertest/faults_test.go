@@ -33,7 +33,7 @@ func (m *inMemory) Configure(_ context.Context, c plugin.Config) error {
 }
 
 func (*inMemory) Health(context.Context) plugin.Health    { return plugin.Health{OK: true} }
-func (*inMemory) Figures(context.Context) []plugin.Figure { return nil }
+func (*inMemory) Metrics(context.Context) []plugin.Metric { return nil }
 func (*inMemory) Close(context.Context) error             { return nil }
 
 func maker(fault func(cluster.Store) cluster.Store) func(*testing.T) cluster.Cluster {

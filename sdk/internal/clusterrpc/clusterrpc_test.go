@@ -25,7 +25,7 @@ type opened struct {
 func (*opened) Info() plugin.Info                              { return plugin.Info{Name: "opened", Kind: plugin.Cluster} }
 func (*opened) Configure(context.Context, plugin.Config) error { return nil }
 func (*opened) Health(context.Context) plugin.Health           { return plugin.Health{OK: true} }
-func (*opened) Figures(context.Context) []plugin.Figure        { return nil }
+func (*opened) Metrics(context.Context) []plugin.Metric        { return nil }
 func (*opened) Close(context.Context) error                    { return nil }
 
 func (o *opened) Open(_ context.Context, open cluster.Open) error {

@@ -12,7 +12,7 @@ import (
 
 // report is what a plugin counts, and what Go tells of its process.
 type report struct {
-	Figures []plugin.Figure
+	Metrics []plugin.Metric
 	Runtime plugin.Runtime
 }
 
@@ -29,8 +29,8 @@ var base = Service(
 	Handle("Health", func(p plugin.Plugin, ctx context.Context, _ Nothing) (plugin.Health, error) {
 		return p.Health(ctx), nil
 	}),
-	Handle("Figures", func(p plugin.Plugin, ctx context.Context, _ Nothing) (report, error) {
-		return report{p.Figures(ctx), plugin.ReadRuntime()}, nil
+	Handle("Metrics", func(p plugin.Plugin, ctx context.Context, _ Nothing) (report, error) {
+		return report{p.Metrics(ctx), plugin.ReadRuntime()}, nil
 	}),
 	Handle("Close", func(p plugin.Plugin, ctx context.Context, _ Nothing) (Nothing, error) { return false, p.Close(ctx) }),
 )
@@ -76,23 +76,22 @@ func (b Base) Ping(ctx context.Context) (plugin.Health, error) {
 	return Ask[plugin.Health](ctx, b.conn, base, "Health", Nothing(false))
 }
 
-// Figures implements plugin.Plugin. A plugin that does not answer has none.
-func (b Base) Figures(ctx context.Context) []plugin.Figure {
-	list, _, err := b.AskFigures(ctx)
+// Metrics implements plugin.Plugin. A plugin that does not answer has none.
+func (b Base) Metrics(ctx context.Context) []plugin.Metric {
+	list, _, err := b.AskMetrics(ctx)
 	if err != nil {
 		return nil
 	}
 	return list
 }
 
-// AskFigures gives the plugin's figures, with what Go tells of its process. Errors: also
-// errs.Invalid for figures that are not sound.
-func (b Base) AskFigures(ctx context.Context) ([]plugin.Figure, plugin.Runtime, error) {
-	r, err := Ask[report](ctx, b.conn, base, "Figures", Nothing(false))
+// AskMetrics returns the plugin's metrics and Go runtime statistics. Errors: those of the connection; errs.Invalid for invalid metrics.
+func (b Base) AskMetrics(ctx context.Context) ([]plugin.Metric, plugin.Runtime, error) {
+	r, err := Ask[report](ctx, b.conn, base, "Metrics", Nothing(false))
 	if err != nil {
 		return nil, plugin.Runtime{}, err
 	}
-	return r.Figures, r.Runtime, plugin.CheckFigures(r.Figures)
+	return r.Metrics, r.Runtime, plugin.CheckMetrics(r.Metrics)
 }
 
 // Close implements plugin.Plugin.

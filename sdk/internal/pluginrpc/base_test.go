@@ -34,11 +34,11 @@ type filled struct {
 	plugin.Plugin
 	info    plugin.Info
 	config  plugin.Config
-	figures []plugin.Figure
+	metrics []plugin.Metric
 }
 
 func (f *filled) Info() plugin.Info                       { return f.info }
-func (f *filled) Figures(context.Context) []plugin.Figure { return f.figures }
+func (f *filled) Metrics(context.Context) []plugin.Metric { return f.metrics }
 
 func (f *filled) Configure(_ context.Context, c plugin.Config) error {
 	f.config = c
@@ -50,7 +50,7 @@ func TestBase(t *testing.T) {
 	f := &filled{info: plugin.Info{Name: "x", Kind: plugin.Transport, Version: "2", Options: plugin.Schema{
 		{Name: "n", Type: plugin.Integer, Default: "7", Min: -1, Max: 9, Doc: "A number."},
 		{Name: "s", Type: plugin.String, Default: "a", OneOf: []string{"a", "b"}, Doc: "A text."},
-	}}, figures: []plugin.Figure{{
+	}}, metrics: []plugin.Metric{{
 		Name: "n", Help: "Help.", Type: plugin.Histogram, Label: "l", Bounds: []float64{0.5, 1},
 		Samples: []plugin.Sample{{Label: "a", Value: 1.5, Counts: []uint64{1, 2, 3}}, {Label: "b", Counts: []uint64{0, 0, 0}}},
 	}}}
@@ -64,8 +64,8 @@ func TestBase(t *testing.T) {
 	if err := b.Configure(t.Context(), c); err != nil || !cmp.Equal(c, f.config) {
 		t.Errorf("%v: %s", err, cmp.Diff(c, f.config))
 	}
-	list, r, err := b.AskFigures(t.Context())
-	if err != nil || !cmp.Equal(list, f.figures) || r.Goroutines == 0 || r.Heap == 0 || r.Memory == 0 {
-		t.Errorf("%v: %+v, %s", err, r, cmp.Diff(f.figures, list))
+	list, r, err := b.AskMetrics(t.Context())
+	if err != nil || !cmp.Equal(list, f.metrics) || r.Goroutines == 0 || r.Heap == 0 || r.Memory == 0 {
+		t.Errorf("%v: %+v, %s", err, r, cmp.Diff(f.metrics, list))
 	}
 }

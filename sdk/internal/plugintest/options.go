@@ -18,7 +18,7 @@ type Verdict interface {
 }
 
 // Check checks what all plugins have in common: who they say they are, their options, and the
-// figures of one that is configured, before and after some work. Fresh gives a plugin that waits
+// metrics of one that is configured, before and after some work. Fresh gives a plugin that waits
 // for Configure, which c can be given to.
 func Check(ctx context.Context, v Verdict, kind plugin.Kind, fresh func() plugin.Plugin, c plugin.Config, configured plugin.Plugin, work func()) {
 	v.Helper()
@@ -26,7 +26,7 @@ func Check(ctx context.Context, v Verdict, kind plugin.Kind, fresh func() plugin
 		v.Errorf("Info() gives the name %q and the kind %q, want a name and %q", i.Name, i.Kind, kind)
 	}
 	checkOptions(ctx, v, fresh, c)
-	checkFigures(ctx, v, configured, work)
+	checkMetrics(ctx, v, configured, work)
 }
 
 // checkOptions checks what a plugin declares of its options and that Configure

@@ -277,9 +277,9 @@ func (s *Store) Health(context.Context) plugin.Health {
 	return plugin.Health{OK: true}
 }
 
-// Figures implements plugin.Plugin. It reads memory alone.
-func (s *Store) Figures(context.Context) []plugin.Figure {
-	return []plugin.Figure{s.changes.Figure("change_seconds", "How long the database took for a change, until that was durable.")}
+// Metrics implements plugin.Plugin. It reads memory alone.
+func (s *Store) Metrics(context.Context) []plugin.Metric {
+	return []plugin.Metric{s.changes.Metric("change_seconds", "How long the database took for a change, until that was durable.")}
 }
 
 // Close closes the database, once the calls that run have ended.

@@ -116,14 +116,14 @@ func TestPlantedFaults(t *testing.T) {
 		{"any option is taken", "Plugin", func(s storage.Storage) storage.Storage { return optioned{Storage: s, deaf: true} }},
 		{"any value is taken", "Plugin", func(s storage.Storage) storage.Storage { return optioned{Storage: s, option: colour, drops: true} }},
 		{"an option that is declared and not known", "Plugin", func(s storage.Storage) storage.Storage { return optioned{Storage: s, option: colour} }},
-		{"a figure whose name is none", "Plugin", func(s storage.Storage) storage.Storage {
-			return figured{s, func(list []plugin.Figure) { list[0].Name = "Commits" }}
+		{"a metric whose name is none", "Plugin", func(s storage.Storage) storage.Storage {
+			return withMetrics{s, func(list []plugin.Metric) { list[0].Name = "Commits" }}
 		}},
 		{"a counter that falls", "Plugin", func(s storage.Storage) storage.Storage {
-			return figured{s, func(list []plugin.Figure) { list[0].Samples[0].Counts[0] = 10 - list[0].Samples[0].Counts[0] }}
+			return withMetrics{s, func(list []plugin.Metric) { list[0].Samples[0].Counts[0] = 10 - list[0].Samples[0].Counts[0] }}
 		}},
-		{"a figure that changes its help", "Plugin", func(s storage.Storage) storage.Storage {
-			return figured{s, func(list []plugin.Figure) { list[0].Help += fmt.Sprint(list[0].Samples[0].Value) }}
+		{"a metric that changes its help", "Plugin", func(s storage.Storage) storage.Storage {
+			return withMetrics{s, func(list []plugin.Metric) { list[0].Help += fmt.Sprint(list[0].Samples[0].Value) }}
 		}},
 		{"lost commit", "Sequences", func(s storage.Storage) storage.Storage { return &lostCommit{Storage: s} }},
 		{"half a commit", "RoundTrip", func(s storage.Storage) storage.Storage { return halfCommit{s} }},
@@ -213,14 +213,14 @@ func (f optioned) Configure(ctx context.Context, c plugin.Config) error {
 	return f.Storage.Configure(ctx, c)
 }
 
-// figured changes what the store reports.
-type figured struct {
+// withMetrics changes what the store reports.
+type withMetrics struct {
 	storage.Storage
-	change func([]plugin.Figure)
+	change func([]plugin.Metric)
 }
 
-func (f figured) Figures(ctx context.Context) []plugin.Figure {
-	list := f.Storage.Figures(ctx)
+func (f withMetrics) Metrics(ctx context.Context) []plugin.Metric {
+	list := f.Storage.Metrics(ctx)
 	f.change(list)
 	return list
 }

@@ -104,7 +104,7 @@ func Record(L *lua.LState, fields map[string]lua.LValue) *lua.LTable {
 			n += len(s)
 		}
 	}
-	Take(L, n)
+	ReserveMemory(L, n)
 	return t
 }
 

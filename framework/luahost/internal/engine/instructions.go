@@ -105,7 +105,7 @@ func forLoop(L *lua.LState, t *threadInside, i compile.Instruction) compile.Inst
 // newTable charges for a table and its first array. The library makes room for all keys of a constructor, also
 // for those that get no value; here for eight, so that a table is never larger than the keys it has had tell.
 func newTable(L *lua.LState, _ *threadInside, i compile.Instruction) compile.Instruction {
-	Take(L, TableBytes+16*i.B)
+	ReserveMemory(L, TableBytes+16*i.B)
 	i.C = min(i.C, 8)
 	return i
 }
@@ -126,7 +126,7 @@ func setList(L *lua.LState, t *threadInside, i compile.Instruction) compile.Inst
 // closure charges for a function and the variables that it captures.
 func closure(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	proto := t.CurrentFrame.Fn.Proto.FunctionPrototypes[i.Bx()]
-	Take(L, functionBytes+int(proto.NumUpvalues)*(8+upvalueBytes))
+	ReserveMemory(L, functionBytes+int(proto.NumUpvalues)*(8+upvalueBytes))
 	return i
 }
 
@@ -174,7 +174,7 @@ func AddKey(L *lua.LState, t *lua.LTable, key lua.LValue) {
 	if len(in.Keys) == 0 {
 		n += 4 * KeyBytes // two maps of eight keys
 	}
-	Take(L, n)
+	ReserveMemory(L, n)
 }
 
 // Lengthen charges for an array that gets n items, with nils in the gap: the new one, which the old
@@ -188,7 +188,7 @@ func Lengthen(L *lua.LState, t *lua.LTable, n int) {
 	case n <= cap(in.Array):
 		return
 	}
-	vm.take(16 * max(32, n+n/4))
+	vm.reserveMemory(16 * max(32, n+n/4))
 	if err := vm.meter.err; err != nil && err.Code == "memory_limit" && gap > max(n/2, 1000) {
 		err.Message += fmt.Sprintf(" The number %d as a key takes room for all numbers below it; tostring(key) does not.", n)
 	}

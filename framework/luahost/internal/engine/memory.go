@@ -44,18 +44,18 @@ func (m *memory) room() int64 { return m.limit / 4 }
 // Reserve charges for n bytes that a function is about to make, and for the work. It leaves the
 // function where the call would hold more than its limit.
 func Reserve(L *lua.LState, n int) {
-	Take(L, n)
+	ReserveMemory(L, n)
 	Charge(L, n/64)
 }
 
-// Take is Reserve without the work.
-func Take(L *lua.LState, n int) {
+// ReserveMemory is like Reserve, but does not count the bytes as work.
+func ReserveMemory(L *lua.LState, n int) {
 	vm := Of(L)
-	vm.take(n)
+	vm.reserveMemory(n)
 	vm.unwind(L)
 }
 
-func (vm *VM) take(n int) {
+func (vm *VM) reserveMemory(n int) {
 	if vm.mem.grown += int64(n); vm.mem.grown > vm.mem.room() {
 		vm.settle(int64(n))
 	}
@@ -99,7 +99,7 @@ func (vm *VM) walk(next int64) {
 	vm.mem.grown = next
 	if vm.mem.live+next > vm.mem.limit {
 		vm.stop(errs.New(errs.Limit, "memory_limit", "The script needs more than its %d bytes of memory.", vm.mem.limit))
-	} else if err := vm.limits.Budget.take(&vm.mem, false); err != nil {
+	} else if err := vm.limits.Budget.charge(&vm.mem, false); err != nil {
 		vm.stop(err)
 	}
 }
@@ -119,7 +119,7 @@ func (vm *VM) settleCall() {
 	vm.mem.grown += (vm.meter.steps - vm.mem.work - vm.mem.counted) * stepBytes
 	if vm.mem.grew() {
 		vm.measure()
-		_ = vm.limits.Budget.take(&vm.mem, true) // which refuses nothing
+		_ = vm.limits.Budget.charge(&vm.mem, true) // which refuses nothing
 	}
 }
 
@@ -179,9 +179,9 @@ func (b *Budget) Close() { b.close() }
 // Used gives the bytes that VMs hold of it.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// take takes what a VM was measured to hold. Errors: errs.Busy (station_memory) where all VMs together would
+// charge takes what a VM was measured to hold. Errors: errs.Busy (station_memory) where all VMs together would
 // hold more than the limit; not for what there is already: then the next call that needs more is refused.
-func (b *Budget) take(m *memory, already bool) error {
+func (b *Budget) charge(m *memory, already bool) error {
 	if b == nil {
 		return nil
 	}

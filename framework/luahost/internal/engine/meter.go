@@ -27,17 +27,17 @@ type meter struct {
 	every    int64 // steps from one check to the next: interval, or less beside large values
 	start    time.Time
 	deadline time.Time
-	most     time.Duration // that a call may take
+	maxTime  time.Duration // that a call may take
 	idle     time.Duration // of it, while others ran or the script waited
 	yield    func()        // nil for none
 	since    time.Time     // the call's start, or when yield last returned
 	err      *errs.Error   // why the call must end, nil while it may go on
 }
 
-func (m *meter) begin(ctx context.Context, limits Limits, yield func(), deadlines []time.Time) {
+func (m *meter) startCall(ctx context.Context, limits Limits, yield func(), deadlines []time.Time) {
 	m.ctx, m.err, m.yield = ctx, nil, yield
 	m.steps, m.limit, m.due = 0, limits.Steps, min(m.every, limits.Steps+1)
-	m.start, m.most, m.idle = time.Now(), limits.Time, 0
+	m.start, m.maxTime, m.idle = time.Now(), limits.Time, 0
 	m.since, m.deadline = m.start, m.start.Add(limits.Time)
 	for _, d := range deadlines {
 		if !d.IsZero() && d.Before(m.deadline) {
@@ -90,7 +90,7 @@ func (vm *VM) check() {
 	}
 	vm.noteSteps()
 	now := time.Now()
-	vm.look(now)
+	vm.checkDeadline(now)
 	switch {
 	case m.err != nil:
 	case m.yield != nil && now.Sub(m.since) > yieldAfter:
@@ -100,14 +100,14 @@ func (vm *VM) check() {
 		if vm.Patient {
 			m.deadline = m.deadline.Add(m.since.Sub(now))
 		}
-		vm.look(m.since)
+		vm.checkDeadline(m.since)
 	default:
 		runtime.Gosched()
 	}
 }
 
-// look stops the call if its time is over or the kernel ended it.
-func (vm *VM) look(now time.Time) {
+// checkDeadline stops the call if its time is over or the kernel ended it.
+func (vm *VM) checkDeadline(now time.Time) {
 	m := &vm.meter
 	allowed := m.deadline.Sub(m.start)
 	switch {
@@ -123,13 +123,13 @@ func (vm *VM) look(now time.Time) {
 // tooLong says where the time of a call went that is over.
 func (vm *VM) tooLong(now time.Time, allowed time.Duration) string {
 	m := &vm.meter
-	left, most, idle := allowed.Round(time.Millisecond), m.most.Round(time.Millisecond), m.idle.Round(time.Millisecond)
+	left, maxTime, idle := allowed.Round(time.Millisecond), m.maxTime.Round(time.Millisecond), m.idle.Round(time.Millisecond)
 	switch ran := now.Sub(m.start) - m.idle; {
 	case vm.Patient: // a load: it has less time than a call, and waiting costs it none
 	case m.idle > ran:
 		return fmt.Sprintf("The script waited for %s of its %s.", idle, left)
-	case most-left > ran:
-		return fmt.Sprintf("Only %s of the call's %s were left when its script began, since it had waited for others, and the script ran longer.", left, most)
+	case maxTime-left > ran:
+		return fmt.Sprintf("Only %s of the call's %s were left when its script began, since it had waited for others, and the script ran longer.", left, maxTime)
 	}
 	return fmt.Sprintf("The script ran longer than its %s.", left)
 }
@@ -207,14 +207,14 @@ func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, e
 	v, err := work(ctx)
 	vm.meter.since = time.Now() // others may have run meanwhile
 	vm.meter.idle += vm.meter.since.Sub(began)
-	vm.look(vm.meter.since)
+	vm.checkDeadline(vm.meter.since)
 	vm.unwind(L)
 	return v, err
 }
 
 // Pause is Wait for what takes none of the call's time. It ends after most, and at last, which is when the call must be over in
 // any case; zero for no such time.
-func Pause[T any](L *lua.LState, most time.Duration, last time.Time, work func(ctx context.Context) (T, error)) (T, error) {
+func Pause[T any](L *lua.LState, maxTime time.Duration, last time.Time, work func(ctx context.Context) (T, error)) (T, error) {
 	m, began := &Of(L).meter, time.Now()
 	earliest := func(t time.Time) time.Time {
 		if !last.IsZero() && last.Before(t) {
@@ -223,7 +223,7 @@ func Pause[T any](L *lua.LState, most time.Duration, last time.Time, work func(c
 		return t
 	}
 	deadline := m.deadline
-	m.deadline = earliest(began.Add(most))
+	m.deadline = earliest(began.Add(maxTime))
 	return Wait(L, func(ctx context.Context) (T, error) {
 		defer func() {
 			waited := time.Since(began)

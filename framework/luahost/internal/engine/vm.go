@@ -84,23 +84,23 @@ func New(env *Environment, limits Limits) *VM {
 // Of gives the VM that a function runs in.
 func Of(L *lua.LState) *VM { return L.Context().(*VM) }
 
-// Begin starts a call, which may take until the first of deadlines at most; End must follow.
-// For yield see Request.Yield of package luahost; nil is none.
-func (vm *VM) Begin(ctx context.Context, yield func(), deadlines ...time.Time) {
+// StartCall starts a call that must end by the earliest of deadlines. The caller must call FinishCall afterwards.
+// For yield, which may be nil, see model.Request.
+func (vm *VM) StartCall(ctx context.Context, yield func(), deadlines ...time.Time) {
 	vm.coroutines, vm.Random, vm.note = 0, nil, ""
-	vm.meter.begin(ctx, vm.limits, yield, deadlines)
+	vm.meter.startCall(ctx, vm.limits, yield, deadlines)
 	vm.mem.counted, vm.mem.work = 0, 0
 }
 
-// End lets go of the call, and measures a VM that may have grown or shrunk by much.
-func (vm *VM) End() {
+// FinishCall ends the call. It measures the VM again if its size may have changed a lot.
+func (vm *VM) FinishCall() {
 	vm.meter.ctx, vm.meter.yield, vm.raised = context.Background(), nil, nil
 	vm.settleCall()
 }
 
 // Run runs a part of the call, and gives what it gives, or why it was left. Functions of libraries run within it.
 func Run[T any](vm *VM, part func(L *lua.LState) (T, error)) (v T, err error) {
-	if vm.look(vm.meter.start); vm.meter.err != nil {
+	if vm.checkDeadline(vm.meter.start); vm.meter.err != nil {
 		return v, vm.meter.err // before the code began
 	}
 	defer func() {
@@ -126,5 +126,5 @@ func (vm *VM) Close() {
 		vm.State.Close()
 	}
 	vm.mem.live = 0
-	_ = vm.limits.Budget.take(&vm.mem, true)
+	_ = vm.limits.Budget.charge(&vm.mem, true)
 }

@@ -53,7 +53,7 @@ func (s *Session) decodeBody(L *lua.LState, into *lua.LTable) (lua.LValue, error
 // takeForRequest charges the VM for n bytes of values that represent the request.
 func (s *Session) takeForRequest(L *lua.LState, n int) {
 	s.requestBytes += n
-	engine.Take(L, n)
+	engine.ReserveMemory(L, n)
 }
 
 // BlameRequest turns a memory_limit error into errs.TooLarge if the request itself took more than half of the
@@ -87,8 +87,8 @@ func (s *Session) NewCall(L *lua.LState) *lua.LTable {
 	return s.call
 }
 
-// End forgets the call.
-func (s *Session) End(vm *engine.VM) {
+// FinishCall drops all references to the call.
+func (s *Session) FinishCall(vm *engine.VM) {
 	s.Object, s.Request, s.call, s.parts, s.baked = nil, nil, nil, nil, nil
 	s.cookieRead = false
 	s.requestBytes = 0
@@ -225,7 +225,7 @@ func init() {
 
 // lists gives name → all values, in their order.
 func lists(L *lua.LState, fields []model.Field) *lua.LTable {
-	engine.Take(L, fieldsBytes(fields)+len(fields)*(engine.TableBytes+2*engine.ItemBytes))
+	engine.ReserveMemory(L, fieldsBytes(fields)+len(fields)*(engine.TableBytes+2*engine.ItemBytes))
 	t := L.CreateTable(0, len(fields))
 	for _, f := range fields {
 		values, ok := t.RawGetString(f.Name).(*lua.LTable)
@@ -241,7 +241,7 @@ func lists(L *lua.LState, fields []model.Field) *lua.LTable {
 // headers gives canonical name → value; the values of a repeated header are joined with commas. Reading
 // ignores case.
 func headers(L *lua.LState, fields []model.Field) lua.LValue {
-	engine.Take(L, fieldsBytes(fields))
+	engine.ReserveMemory(L, fieldsBytes(fields))
 	t := L.CreateTable(0, len(fields))
 	for _, f := range fields {
 		name, v := textproto.CanonicalMIMEHeaderKey(f.Name), f.Value

@@ -238,12 +238,12 @@ func (a argon) compute(L *lua.LState, password string) []byte {
 		client = r.Call.IP
 	}
 	sum, err := wait(L, func(ctx context.Context) ([]byte, error) {
-		if err := hashing.take(ctx, client); err != nil {
+		if err := hashing.acquire(ctx, client); err != nil {
 			return nil, err
 		}
 		done := make(chan []byte, 1)
 		go func() {
-			defer hashing.end()
+			defer hashing.release()
 			done <- argon2.IDKey([]byte(password), a.salt, a.passes, a.memory, a.threads, uint32(len(a.sum))) // at most maxArgonBytes
 		}()
 		select {

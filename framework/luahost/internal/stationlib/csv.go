@@ -37,7 +37,7 @@ func own(L *lua.LState, fields []string) {
 	for _, v := range fields {
 		n += len(v)
 	}
-	engine.Take(L, n)
+	engine.ReserveMemory(L, n)
 	engine.Charge(L, 4+4*len(fields))
 	for i, v := range fields {
 		fields[i] = strings.Clone(v)
@@ -122,7 +122,7 @@ func csvRow(L *lua.LState, row *lua.LTable, columns []string, what string) []str
 		n = len(columns)
 	}
 	engine.Charge(L, 4+4*n)
-	engine.Take(L, 16*n)
+	engine.ReserveMemory(L, 16*n)
 	fields := make([]string, n)
 	for i := range fields {
 		v := row.RawGetInt(i + 1)

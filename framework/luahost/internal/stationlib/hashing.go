@@ -12,16 +12,16 @@ import (
 )
 
 // hashing bounds the hashes of passwords that the process computes at once, and so their memory.
-var hashing = turns{free: max(1, min(4, runtime.GOMAXPROCS(0)/2))}
+var hashing = hashQueue{free: max(1, min(4, runtime.GOMAXPROCS(0)/2))}
 
 // maxHashes is how many wait for their turn. It is below the number of calls that dispatch has wait for one object, so
 // that a new one is not refused in favour of those that will be too late.
 const maxHashes = 200
 
-// turns lets some work at once, and others wait. If more come than can be served, the oldest would be served when
+// hashQueue lets some work at once, and others wait. If more come than can be served, the oldest would be served when
 // it is too late for them, and nobody in time. So of all that wait the newest is next. But first come those whose
 // clients have fewer waiting: who tries many passwords at once holds up himself.
-type turns struct {
+type hashQueue struct {
 	mu      sync.Mutex
 	free    int
 	waiting []*turn // the oldest first
@@ -32,8 +32,8 @@ type turn struct {
 	over   chan error // gets nil when it is their turn, or why it never will be
 }
 
-// take waits for a turn. Errors: errs.Busy if too many wait; that of ctx.
-func (t *turns) take(ctx context.Context, client netip.Addr) error {
+// acquire waits for a free slot. Errors: errs.Busy if too many callers are waiting, or the error of ctx.
+func (t *hashQueue) acquire(ctx context.Context, client netip.Addr) error {
 	t.mu.Lock()
 	if t.free > 0 {
 		t.free--
@@ -59,13 +59,13 @@ func (t *turns) take(ctx context.Context, client netip.Addr) error {
 	}
 	t.mu.Unlock()
 	if i < 0 && <-own.over == nil { // its turn came just now
-		t.end()
+		t.release()
 	}
 	return ctx.Err()
 }
 
-// end gives a turn to the next.
-func (t *turns) end() {
+// release passes the slot to the next waiting caller.
+func (t *hashQueue) release() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.waiting) == 0 {
@@ -76,14 +76,14 @@ func (t *turns) end() {
 }
 
 // call takes one out of those that wait.
-func (t *turns) call(i int) *turn {
+func (t *hashQueue) call(i int) *turn {
 	one := t.waiting[i]
 	t.waiting = slices.Delete(t.waiting, i, i+1)
 	return one
 }
 
 // next gives the newest of a client with the fewest, last the oldest of one with the most.
-func (t *turns) next() (next int) {
+func (t *hashQueue) next() (next int) {
 	of := t.clients()
 	for i, one := range t.waiting {
 		if of[one.client] <= of[t.waiting[next].client] {
@@ -93,7 +93,7 @@ func (t *turns) next() (next int) {
 	return next
 }
 
-func (t *turns) last() (last int) {
+func (t *hashQueue) last() (last int) {
 	of := t.clients()
 	for i, one := range t.waiting {
 		if of[one.client] > of[t.waiting[last].client] {
@@ -103,7 +103,7 @@ func (t *turns) last() (last int) {
 	return last
 }
 
-func (t *turns) clients() map[netip.Prefix]int {
+func (t *hashQueue) clients() map[netip.Prefix]int {
 	of := map[netip.Prefix]int{}
 	for _, one := range t.waiting {
 		of[one.client]++

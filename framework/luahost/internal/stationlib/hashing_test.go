@@ -12,14 +12,14 @@ import (
 )
 
 // queue has clients wait for a turn, one after another. order gets their names as their turns come.
-func queue(t *testing.T, q *turns, ctx context.Context, clients ...string) (order chan string) {
+func queue(t *testing.T, q *hashQueue, ctx context.Context, clients ...string) (order chan string) {
 	t.Helper()
 	order = make(chan string, len(clients))
 	for _, client := range clients {
 		name, address, _ := strings.Cut(client, "=")
 		ip, _ := netip.ParseAddr(address) // none for a client without an address
 		go func() {
-			err := q.take(ctx, ip)
+			err := q.acquire(ctx, ip)
 			if errs.Is(err, errs.Busy) {
 				name += " refused"
 			} else if err != nil {
@@ -35,12 +35,12 @@ func queue(t *testing.T, q *turns, ctx context.Context, clients ...string) (orde
 // Of those who wait for a hash the next is the newest of a client who has the fewest waiting.
 func TestWhoSendsManyPasswordsWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := &turns{free: 1}
+		q := &hashQueue{free: 1}
 		order := queue(t, q, t.Context(), "first=10.0.0.1", "a1=10.0.0.1", "b1=2001:db8:0:1::1", "a2=10.0.0.1", "c=10.0.0.2", "b2=2001:db8:0:2::2", "d", "a3=10.0.0.1")
 		var got []string
 		for range cap(order) {
 			got = append(got, <-order)
-			q.end()
+			q.release()
 			synctest.Wait()
 		}
 		if all := strings.Join(got, " "); all != "first d c b2 b1 a3 a2 a1" {
@@ -55,7 +55,7 @@ func TestWhoSendsManyPasswordsWaits(t *testing.T) {
 // If too many wait, the one is refused that has waited longest of the client who has the most waiting. Who leaves takes no turn.
 func TestTooManyPasswordsAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		q := &turns{free: 1}
+		q := &hashQueue{free: 1}
 		ctx, leave := context.WithCancelCause(t.Context())
 		many := []string{"first=10.0.0.1", "a=10.0.0.2"}
 		for range maxHashes - 1 {
@@ -70,7 +70,7 @@ func TestTooManyPasswordsAtOnce(t *testing.T) {
 		if len(order) != maxHashes || len(q.waiting) > 0 {
 			t.Errorf("%d of %d have left, and %d wait", len(order), maxHashes, len(q.waiting))
 		}
-		q.end()
+		q.release()
 		if q.free != 1 {
 			t.Errorf("%d turns are free", q.free)
 		}

@@ -54,7 +54,7 @@ func htmlURL(L *lua.LState) int {
 		}
 		text := luavalue.Text(v)
 		query.Set(string(name), text)
-		engine.Take(L, engine.KeyBytes+16) // what the query has beside the texts
+		engine.ReserveMemory(L, engine.KeyBytes+16) // what the query has beside the texts
 		reserveURL(L, len(name)+len(text)+2)
 	}
 	return engine.Return(L, lua.LString(withoutPlus(query.Encode())))

@@ -106,7 +106,7 @@ func httpSend(L *lua.LState) int {
 }
 
 // outgoing reads the request that a function is given, whose answer may take so long and whose body may have limit bytes.
-func (s *Session) outgoing(L *lua.LState, function string, most time.Duration, limit int, more ...string) *outgoing.Request {
+func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Duration, limit int, more ...string) *outgoing.Request {
 	t := L.CheckTable(1)
 	onlyOptions(L, function, t, append(more, "url", "method", "headers", "query", "json", "form", "body", "timeout")...)
 	r := &outgoing.Request{URL: sentText(L, function, "url", t.RawGetString("url")), Method: strings.ToUpper(textOption(L, function, "method", t.RawGetString("method")))}
@@ -139,8 +139,8 @@ func (s *Session) outgoing(L *lua.LState, function string, most time.Duration, l
 	}
 	if v := t.RawGetString("timeout"); v != lua.LNil {
 		seconds, ok := v.(lua.LNumber)
-		if !ok || !(seconds > 0 && float64(seconds) <= most.Seconds()) {
-			L.RaiseError("%s: timeout must be seconds, %v at most, not %s", function, most.Seconds(), luavalue.Shown(v))
+		if !ok || !(seconds > 0 && float64(seconds) <= maxTimeout.Seconds()) {
+			L.RaiseError("%s: timeout must be seconds, %v at most, not %s", function, maxTimeout.Seconds(), luavalue.Shown(v))
 		}
 		r.Timeout = float64(seconds)
 	}
@@ -210,7 +210,7 @@ func eachField(L *lua.LState, function, option string, t *lua.LTable, yield func
 	}
 	var all []field
 	for key, v := engine.Next(L, t, lua.LNil); key != lua.LNil; key, v = engine.Next(L, t, key) {
-		engine.Take(L, engine.KeyBytes)
+		engine.ReserveMemory(L, engine.KeyBytes)
 		all = append(all, field{textOf(L, function, "a name in "+option, key), v})
 	}
 	slices.SortFunc(all, func(a, b field) int { return strings.Compare(a.name, b.name) })
@@ -248,7 +248,7 @@ func answerTable(L *lua.LState, r *outgoing.Response) *lua.LTable {
 // addBody sets the fields body, text and json of a response table, or body_error. It notes why an expected field is missing.
 func addBody(L *lua.LState, t *lua.LTable, r *outgoing.Response) {
 	set := func(name, value string) {
-		engine.Take(L, engine.KeyBytes+len(value))
+		engine.ReserveMemory(L, engine.KeyBytes+len(value))
 		t.RawSetString(name, lua.LString(value))
 	}
 	if r.BodyError != "" {

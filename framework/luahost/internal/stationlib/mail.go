@@ -90,9 +90,9 @@ func (s *Session) countMails(L *lua.LState, n int) error {
 		}
 		sum += count
 	}
-	if most := s.Settings.Outgoing.MailRate; sum > most {
+	if limit := s.Settings.Outgoing.MailRate; sum > limit {
 		return fmt.Errorf("the object may email %d recipients per hour, and would reach %d: "+
-			"send it later, or raise emails_per_hour in station.hcl", most, sum)
+			"send it later, or raise emails_per_hour in station.hcl", limit, sum)
 	}
 	sent[now] += n
 	value, err := json.Marshal(sent)

@@ -106,7 +106,7 @@ func (s *Session) encode(L *lua.LState, v lua.LValue, limit int, use luavalue.Us
 // decode converts JSON to a Lua value.
 func decode(L *lua.LState, data []byte) (lua.LValue, error) {
 	engine.Charge(L, len(data)/16)
-	return luavalue.Decode(L, data, nil, func(n int) { engine.Take(L, n) })
+	return luavalue.Decode(L, data, nil, func(n int) { engine.ReserveMemory(L, n) })
 }
 
 // wait runs what waits for long in a place of its own: see Request.Wait.
@@ -151,8 +151,8 @@ func onlyOptions(L *lua.LState, function string, options *lua.LTable, names ...s
 }
 
 const (
-	listLimit = 100  // rows of state.list and log.query without a limit
-	listMost  = 1000 // rows at most
+	listLimit    = 100  // rows of state.list and log.query without a limit
+	maxListLimit = 1000 // rows at most
 )
 
 // limitOption gives the limit of a table of options: a number or, as a query has it, the text of one.
@@ -161,8 +161,8 @@ func limitOption(L *lua.LState, function string, v lua.LValue) int {
 		return listLimit
 	}
 	n, ok := engine.Number(L, v)
-	if !ok || !(n >= 1 && n <= listMost) || n != float64(int(n)) {
-		L.RaiseError("%s: limit must be a whole number from 1 to %d, not %s", function, listMost, luavalue.Shown(v))
+	if !ok || !(n >= 1 && n <= maxListLimit) || n != float64(int(n)) {
+		L.RaiseError("%s: limit must be a whole number from 1 to %d, not %s", function, maxListLimit, luavalue.Shown(v))
 	}
 	return int(n)
 }

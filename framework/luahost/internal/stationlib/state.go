@@ -40,7 +40,7 @@ func (s *Session) maybeKey(L *lua.LState, function string) (key string, ok bool)
 // value gives a stored value as the script's own copy.
 func value(L *lua.LState, key string, data []byte) lua.LValue {
 	engine.Charge(L, len(data)/16)
-	v, err := luavalue.DecodeStored(L, data, func(n int) { engine.Take(L, n) })
+	v, err := luavalue.DecodeStored(L, data, func(n int) { engine.ReserveMemory(L, n) })
 	if err != nil {
 		engine.Abort(L, errs.Wrap(errs.Corrupt, "luahost.state", err, "The value of the state key %q is no JSON.", textutil.Clip(key, 64)))
 	}
@@ -130,7 +130,7 @@ func stateAll(L *lua.LState) int {
 	L.Push(t) // where the account finds it
 	s.Object.Range("", "", false, func(key string, data []byte) bool {
 		engine.Charge(L, 16)
-		engine.Take(L, engine.KeyBytes+len(key))
+		engine.ReserveMemory(L, engine.KeyBytes+len(key))
 		t.RawSetString(key, value(L, key, data))
 		return true
 	})
@@ -142,7 +142,7 @@ func stateKeys(L *lua.LState) int {
 	L.Push(t)
 	s.Object.Range(prefix, "", false, func(key string, _ []byte) bool {
 		engine.Charge(L, 16)
-		engine.Take(L, engine.ItemBytes+len(key))
+		engine.ReserveMemory(L, engine.ItemBytes+len(key))
 		t.Append(lua.LString(key))
 		return true
 	})

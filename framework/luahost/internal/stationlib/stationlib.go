@@ -136,7 +136,7 @@ func jsonDecode(L *lua.LState) int {
 	text := engine.String(L, 1)
 	engine.Reserve(L, len(text))
 	engine.Charge(L, len(text)/16)
-	v, err := luavalue.DecodeUnique(L, []byte(text), func(n int) { engine.Take(L, n) })
+	v, err := luavalue.DecodeUnique(L, []byte(text), func(n int) { engine.ReserveMemory(L, n) })
 	if err != nil {
 		return engine.Nothing(L, "json.decode", err.Error())
 	}

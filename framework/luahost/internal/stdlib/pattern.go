@@ -206,7 +206,7 @@ func (m *matcher) repeated(s, i, depth int) int {
 	if depth == maxPatternDepth {
 		m.L.RaiseError("pattern too complex")
 	}
-	one, n, least, most := m.pieces[i], 0, 0, len(m.text)-s
+	one, n, minCount, maxCount := m.pieces[i], 0, 0, len(m.text)-s
 	switch one.quantifier {
 	case '-':
 		for {
@@ -220,15 +220,15 @@ func (m *matcher) repeated(s, i, depth int) int {
 			s++
 		}
 	case '+':
-		least = 1
+		minCount = 1
 	case '?':
-		most = min(most, 1)
+		maxCount = min(maxCount, 1)
 	}
-	for n < most && one.set.has(m.text[s+n]) {
+	for n < maxCount && one.set.has(m.text[s+n]) {
 		n++
 	}
 	m.step(n / 8)
-	for ; n >= least; n-- {
+	for ; n >= minCount; n-- {
 		m.step(1)
 		if end := m.match(s+n, i+1, depth+1); end >= 0 {
 			return end

@@ -118,11 +118,11 @@ func stringGsub(L *lua.LState) int {
 	default:
 		L.ArgError(3, "string, number, table or function expected, got "+by.Type().String())
 	}
-	most := engine.OptInt(L, 4, len(s)+1)
+	maxCount := engine.OptInt(L, 4, len(s)+1)
 	m := newMatcher(L, s, pattern)
 	out := engine.Output{L: L}
 	count, copied := 0, 0
-	for from := 0; count < most; count++ {
+	for from := 0; count < maxCount; count++ {
 		start, end, ok := m.next(from)
 		if !ok {
 			break

@@ -8,16 +8,16 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// checkFigures checks what a plugin reports before and after some work.
-func checkFigures(ctx context.Context, v Verdict, p plugin.Plugin, work func()) {
+// checkMetrics checks what a plugin reports before and after some work.
+func checkMetrics(ctx context.Context, v Verdict, p plugin.Plugin, work func()) {
 	v.Helper()
-	before := figures(ctx, v, p)
+	before := metrics(ctx, v, p)
 	work()
-	after := figures(ctx, v, p)
+	after := metrics(ctx, v, p)
 	for _, f := range before {
-		i := slices.IndexFunc(after, func(g plugin.Figure) bool { return g.Name == f.Name })
+		i := slices.IndexFunc(after, func(g plugin.Metric) bool { return g.Name == f.Name })
 		if i < 0 || after[i].Type != f.Type || after[i].Help != f.Help || after[i].Label != f.Label || !slices.Equal(after[i].Bounds, f.Bounds) {
-			v.Errorf("Figures() has %q no more, or it has become another", f.Name)
+			v.Errorf("Metrics() has %q no more, or it has become another", f.Name)
 			continue
 		}
 		for _, s := range f.Samples {
@@ -28,15 +28,15 @@ func checkFigures(ctx context.Context, v Verdict, p plugin.Plugin, work func()) 
 	}
 }
 
-func figures(ctx context.Context, v Verdict, p plugin.Plugin) []plugin.Figure {
+func metrics(ctx context.Context, v Verdict, p plugin.Plugin) []plugin.Metric {
 	v.Helper()
 	began := time.Now()
-	list := p.Figures(ctx)
+	list := p.Metrics(ctx)
 	if took := time.Since(began); took > 20*time.Second { // on a busy machine, a thousand times what it should take
-		v.Errorf("Figures() took %v: it answers within milliseconds", took)
+		v.Errorf("Metrics() took %v: it answers within milliseconds", took)
 	}
-	if err := plugin.CheckFigures(list); err != nil {
-		v.Errorf("Figures() is not sound: %v", err)
+	if err := plugin.CheckMetrics(list); err != nil {
+		v.Errorf("Metrics() is not sound: %v", err)
 	}
 	return list
 }

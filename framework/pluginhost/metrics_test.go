@@ -17,8 +17,8 @@ func TestReports(t *testing.T) {
 	h := newHost(t)
 	var a, b, c pluginhost.Storage
 	supervise(t, h, "well", a.Use(config))
-	supervise(t, h, "silent about its figures", b.Use(config))
-	supervise(t, h, "unsound figures", c.Use(config)).Status()
+	supervise(t, h, "silent about its metrics", b.Use(config))
+	supervise(t, h, "unsound metrics", c.Use(config)).Status()
 	var reports []pluginhost.Report
 	until(t, "the plugins that answer do so in time", func() bool { // on a busy machine two seconds may not be enough for them
 		began := time.Now()
@@ -31,14 +31,14 @@ func TestReports(t *testing.T) {
 	if len(reports) != 3 {
 		t.Fatalf("%d reports", len(reports))
 	}
-	if r := reports[0]; r.Err != nil || len(r.Figures) == 0 || r.Runtime.Goroutines == 0 || r.Status.PID == 0 {
+	if r := reports[0]; r.Err != nil || len(r.Metrics) == 0 || r.Runtime.Goroutines == 0 || r.Status.PID == 0 {
 		t.Errorf("a plugin that is well reports %+v", r)
 	}
-	if r := reports[1]; r.Err == nil || r.Figures != nil {
+	if r := reports[1]; r.Err == nil || r.Metrics != nil {
 		t.Errorf("a plugin that hangs reports %+v", r)
 	}
-	if r := reports[2]; !errs.Is(r.Err, errs.Invalid) || r.Figures != nil {
-		t.Errorf("a plugin whose figures are not sound reports %+v", r)
+	if r := reports[2]; !errs.Is(r.Err, errs.Invalid) || r.Metrics != nil {
+		t.Errorf("a plugin whose metrics are not sound reports %+v", r)
 	}
 }
 

@@ -11,68 +11,68 @@ import (
 
 // The most that a plugin may report, so that no plugin floods what reads it.
 const (
-	MaxFigures = 64  // of a plugin
-	MaxSamples = 32  // of a figure
+	MaxMetrics = 64  // of a plugin
+	MaxSamples = 32  // of a metric
 	MaxBounds  = 32  // of a Histogram
 	MaxHelp    = 200 // bytes of a Help
 )
 
-// Figure is one thing that a plugin counts or measures. The station's metrics
+// Metric is one thing that a plugin counts or measures. The station's metrics
 // show it as station_KIND_NAME, with the plugin's name as a label.
-type Figure struct {
+type Metric struct {
 	Name    string     // of a-z, 0-9 and _, with its unit: journal_bytes, fsync_seconds; a Counter ends in _total and nothing else does
 	Help    string     // what it is: one line
-	Type    FigureType // what its values mean
+	Type    MetricType // what its values mean
 	Label   string     // what tells its samples apart, such as "status"; empty where there is only one
 	Bounds  []float64  // of a Histogram: the upper bounds of its buckets, rising; one more bucket is above the last
-	Samples []Sample   // none of a figure that has no value yet
+	Samples []Sample   // none of a metric that has no value yet
 }
 
-// Sample is one value of a Figure.
+// Sample is one value of a Metric.
 type Sample struct {
-	Label  string   // the value of the figure's label: one of a few that the plugin's author knows, never what comes from outside
+	Label  string   // the value of the metric's label: one of a few that the plugin's author knows, never what comes from outside
 	Value  float64  // of a Histogram: the sum of all that was observed
 	Counts []uint64 // of a Histogram: how many were observed in each bucket, one more than Bounds
 }
 
-// FigureType says what the values of a figure mean.
-type FigureType string
+// MetricType says what the values of a metric mean.
+type MetricType string
 
-// The types of figures.
+// The types of metrics.
 const (
-	Counter   FigureType = "counter"   // only rises while the process lives
-	Gauge     FigureType = "gauge"     // rises and falls
-	Histogram FigureType = "histogram" // how many observations were how large
+	Counter   MetricType = "counter"   // only rises while the process lives
+	Gauge     MetricType = "gauge"     // rises and falls
+	Histogram MetricType = "histogram" // how many observations were how large
 )
 
-var figureName = regexp.MustCompile(`^[a-z][a-z0-9]*(_[a-z0-9]+)*$`)
+var metricName = regexp.MustCompile(`^[a-z][a-z0-9]*(_[a-z0-9]+)*$`)
 
-// CheckFigures says what of a plugin's figures is not sound. Errors: errs.Invalid.
-func CheckFigures(list []Figure) error {
-	if len(list) > MaxFigures {
-		return errs.New(errs.Invalid, "", "A plugin reports %d figures; at most %d are taken.", len(list), MaxFigures)
+// CheckMetrics validates a plugin's metrics. Errors: errs.Invalid.
+func CheckMetrics(list []Metric) error {
+	if len(list) > MaxMetrics {
+		return errs.New(errs.Invalid, "", "A plugin reports %d metrics; at most %d are taken.", len(list), MaxMetrics)
 	}
 	seen := map[string]bool{}
 	for i := range list {
 		f := &list[i]
 		if !nameOf(f.Name) {
-			return errs.New(errs.Invalid, "", "%.80q cannot name a figure: use words of a-z and 0-9 with _ between them.", f.Name)
+			return errs.New(errs.Invalid, "", "%.80q cannot name a metric: use words of a-z and 0-9 with _ between them.", f.Name)
 		}
 		if seen[f.Name] {
-			return errs.New(errs.Invalid, "", "There are two figures %q.", f.Name)
+			return errs.New(errs.Invalid, "", "There are two metrics %q.", f.Name)
 		}
 		seen[f.Name] = true
 		if problem := f.problem(); problem != "" {
-			return errs.New(errs.Invalid, "", "The figure %q %s.", f.Name, problem)
+			return errs.New(errs.Invalid, "", "The metric %q %s.", f.Name, problem)
 		}
 	}
 	return nil
 }
 
-func nameOf(s string) bool { return len(s) <= 64 && figureName.MatchString(s) }
+func nameOf(s string) bool { return len(s) <= 64 && metricName.MatchString(s) }
 
-// problem says what is wrong with a figure whose name is none of it.
-func (f *Figure) problem() string {
+// problem describes what is wrong with a metric, apart from its name. It returns "" for a valid metric.
+func (f *Metric) problem() string {
 	switch {
 	case f.Help == "" || len(f.Help) > MaxHelp || !utf8.ValidString(f.Help) || strings.ContainsAny(f.Help, "\r\n"):
 		return "has no help of one line"
@@ -116,7 +116,7 @@ func rising(bounds []float64) bool {
 	return true
 }
 
-// One gives the samples of a figure without a label.
+// One returns the single sample of a metric that has no label.
 func One(value float64) []Sample { return []Sample{{Value: value}} }
 
 // Total is how many observations a sample of a Histogram has.

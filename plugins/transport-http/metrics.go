@@ -15,19 +15,19 @@ type counts struct {
 	statuses       [6]atomic.Int64
 }
 
-// Figures implements plugin.Plugin.
-func (t *Transport) Figures(context.Context) []plugin.Figure {
+// Metrics implements plugin.Plugin.
+func (t *Transport) Metrics(context.Context) []plugin.Metric {
 	c := &t.counts
-	total := func(name, help string, n *atomic.Int64) plugin.Figure {
-		return plugin.Figure{Name: name, Help: help, Type: plugin.Counter, Samples: plugin.One(float64(n.Load()))}
+	total := func(name, help string, n *atomic.Int64) plugin.Metric {
+		return plugin.Metric{Name: name, Help: help, Type: plugin.Counter, Samples: plugin.One(float64(n.Load()))}
 	}
-	requests := plugin.Figure{
+	requests := plugin.Metric{
 		Name: "requests_total", Help: "Requests that were answered, by the first digit of their status.", Type: plugin.Counter, Label: "status",
 	}
 	for i := 2; i < len(c.statuses); i++ {
 		requests.Samples = append(requests.Samples, plugin.Sample{Label: string(rune('0'+i)) + "xx", Value: float64(c.statuses[i].Load())})
 	}
-	return []plugin.Figure{
+	return []plugin.Metric{
 		{Name: "connections", Help: "Connections that are open.", Type: plugin.Gauge, Samples: plugin.One(float64(c.open.Load()))},
 		total("connections_total", "Connections that were accepted.", &c.accepted),
 		requests,

@@ -9,13 +9,13 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// figuresTimeout is how long a plugin may take to say what it counts.
-const figuresTimeout = 2 * time.Second
+// metricsTimeout is how long a plugin may take to say what it counts.
+const metricsTimeout = 2 * time.Second
 
 // Report is what a plugin counts, and how it is.
 type Report struct {
 	Status  Status
-	Figures []plugin.Figure // that pass plugin.CheckFigures
+	Metrics []plugin.Metric // that pass plugin.CheckMetrics
 	Runtime plugin.Runtime
 	Err     error // why there are none: the plugin is down, silent, or reports what is not sound
 }
@@ -43,10 +43,10 @@ func (s *Supervisor) report(ctx context.Context) Report {
 		r.Err = errs.New(errs.Unavailable, "", "The plugin is down.")
 		return r
 	}
-	ctx, cancel := context.WithTimeout(ctx, figuresTimeout)
+	ctx, cancel := context.WithTimeout(ctx, metricsTimeout)
 	defer cancel()
-	if r.Figures, r.Runtime, r.Err = p.common.AskFigures(ctx); r.Err != nil {
-		r.Figures = nil
+	if r.Metrics, r.Runtime, r.Err = p.common.AskMetrics(ctx); r.Err != nil {
+		r.Metrics = nil
 	}
 	return r
 }
