@@ -1,6 +1,7 @@
 version: "2"
 run:
   allow-parallel-runners: true # of several checkouts
+  build-tags: [slow, external, browser, soak]
 linters:
   default: standard
   enable:
