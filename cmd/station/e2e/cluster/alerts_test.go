@@ -15,6 +15,7 @@ import (
 
 // TestAlertOfCluster: any station says what is wrong with all. If one is gone, people hear of it once, though it was the one that tells.
 func TestAlertOfCluster(t *testing.T) {
+	t.Parallel()
 	var mu sync.Mutex
 	var heard []string
 	chat := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -27,8 +28,7 @@ func TestAlertOfCluster(t *testing.T) {
 		heard = append(heard, message.Text)
 	}))
 	defer chat.Close()
-	t.Setenv("STATION_ALERTS", chat.URL)
-	c := stationtest.NewCluster(t, 3)
+	c := stationtest.NewCluster(t, 3, "STATION_ALERTS="+chat.URL)
 	says := func(at *stationtest.Member, what string) {
 		t.Helper()
 		stationtest.Until(t, at.ID+" says that "+what, func() bool {

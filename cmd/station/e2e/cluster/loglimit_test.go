@@ -12,11 +12,11 @@ import (
 
 // TestClusterLogLimit checks that replicas trim their logs, and that one catches up after the home has trimmed past its position.
 func TestClusterLogLimit(t *testing.T) {
-	t.Setenv("STATION_MAX_LOG_SIZE", "65536")
+	t.Parallel()
 	const source = `function POST()
 		for _ = 1, 10 do log.info(("x"):rep(1000), { call = tostring(state.incr("entries")) }) end
 	end`
-	c := stationtest.NewCluster(t, 3)
+	c := stationtest.NewCluster(t, 3, "STATION_MAX_LOG_SIZE=65536")
 	home, replica := c.Members[0], c.Members[2]
 	c.SaveSource(t, home, "noisy", source)
 	c.AwaitSource(t, "noisy", source, 1)

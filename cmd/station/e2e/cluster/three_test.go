@@ -20,11 +20,9 @@ import (
 
 var clusterIncrements = testenv.Size(300, 3000) // direct increments, and as many through objects.call
 
-// TestClusterOfThree lets three stations live through much of what happens to a cluster. Each part
-// begins with all of them running.
+// TestClusterOfThree runs each scenario on a new cluster of three stations.
 func TestClusterOfThree(t *testing.T) {
 	t.Parallel()
-	c := stationtest.NewCluster(t, 3)
 	for _, part := range []struct {
 		name string
 		run  func(*testing.T, *stationtest.Cluster)
@@ -40,12 +38,10 @@ func TestClusterOfThree(t *testing.T) {
 		{"forgotten changes", forgetChanges},
 		{"other addresses", changeAddresses},
 	} {
-		if !t.Run(part.name, func(t *testing.T) {
-			c.AwaitAllVoting(t)
-			part.run(t, c)
-		}) {
-			return
-		}
+		t.Run(part.name, func(t *testing.T) {
+			t.Parallel()
+			part.run(t, stationtest.NewCluster(t, 3))
+		})
 	}
 }
 

@@ -38,6 +38,7 @@ type Cluster struct {
 	T       *testing.T // that the stations outlive no longer
 	Members []*Member
 	Client  *http.Client
+	Env     []string // additional environment variables of the stations, as NAME=VALUE
 	Network *Network // between the stations; nil if none is cut off
 }
 
@@ -52,10 +53,10 @@ type Member struct {
 	At         atomic.Pointer[string] // where the last station answers, for whoever asks while another one is started
 }
 
-// NewCluster starts a cluster of n stations, whose scripts folders are empty.
-func NewCluster(t *testing.T, n int) *Cluster {
+// NewCluster starts a cluster of n stations with empty script folders and additional environment variables.
+func NewCluster(t *testing.T, n int, env ...string) *Cluster {
 	t.Helper()
-	return (&Cluster{T: t, Client: OneShotClient()}).Grow(t, n)
+	return (&Cluster{T: t, Client: OneShotClient(), Env: env}).Grow(t, n)
 }
 
 func (c *Cluster) Grow(t *testing.T, n int) *Cluster {
@@ -97,6 +98,7 @@ func (c *Cluster) Start(t *testing.T, m *Member) {
 		cmd.Args = append(cmd.Args, "--advertise", m.Advertised)
 	}
 	cmd.Dir = m.Dir
+	cmd.Env = append(os.Environ(), c.Env...)
 	if m.Process, err = Run(cmd); err != nil {
 		t.Fatal(err)
 	}
