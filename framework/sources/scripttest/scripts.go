@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
@@ -21,6 +22,7 @@ type Scripts struct {
 	Folder   string // of a station's scripts
 	Path     string // a file or folder, in Folder or not; empty means all of Folder
 	Settings luahost.Settings
+	Timeout  time.Duration // for each test; 0 means the time limit of a call
 }
 
 // Problem is what is wrong with a script on disk: it would not be served, or a test of it failed.
@@ -84,6 +86,7 @@ type folder struct {
 	path     string
 	modules  luahost.Modules
 	settings luahost.Settings
+	limits   luahost.Limits
 }
 
 // find gives the scripts, and their folder with its modules.
@@ -92,7 +95,10 @@ func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 	if err != nil {
 		return found, nil, err
 	}
-	f := &folder{path: path, modules: luahost.Modules{}, settings: s.Settings}
+	f := &folder{path: path, modules: luahost.Modules{}, settings: s.Settings, limits: luahost.DefaultLimits()}
+	if s.Timeout > 0 {
+		f.limits.Time = s.Timeout
+	}
 	for _, m := range found.Modules {
 		f.modules[m.Module] = luahost.CompileModule(m.Module, m.Text)
 	}
@@ -113,7 +119,7 @@ func (f *folder) load(c scriptdir.Script) (*luahost.VM, error) {
 		return nil, err
 	}
 	p.Settings = f.settings
-	vm, err := p.NewVM(luahost.DefaultLimits(), nil)
+	vm, err := p.NewVM(f.limits, nil)
 	if err != nil {
 		return nil, err
 	}
