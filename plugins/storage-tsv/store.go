@@ -392,7 +392,7 @@ func (s *Store) opened(took time.Duration) {
 // Metrics implements plugin.Plugin. It reads memory alone.
 func (s *Store) Metrics(context.Context) []plugin.Metric {
 	return []plugin.Metric{
-		s.journal.Syncs.Metric("fsync_seconds", "How long the disk took to make a part of the journal durable."),
+		s.journal.Syncs.Metric("fsync_duration_seconds", "Duration of journal fsyncs."),
 		{Name: "journal_written_bytes_total", Help: "Bytes that were written to the journal.", Type: plugin.Counter, Samples: plugin.One(float64(s.journal.Written.Load()))},
 		{Name: "journal_segments", Help: "Files of the journal that are not flushed yet, the one that grows included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.journal.Files.Load()))},
 		{Name: "objects", Help: "Objects that the storage knows, deleted ones and modules included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.objects.len()))},

@@ -28,7 +28,7 @@ func (t *Transport) Metrics(context.Context) []plugin.Metric {
 		requests.Samples = append(requests.Samples, plugin.Sample{Label: string(rune('0'+i)) + "xx", Value: float64(c.statuses[i].Load())})
 	}
 	return []plugin.Metric{
-		{Name: "connections", Help: "Connections that are open.", Type: plugin.Gauge, Samples: plugin.One(float64(c.open.Load()))},
+		{Name: "open_connections", Help: "Open connections.", Type: plugin.Gauge, Samples: plugin.One(float64(c.open.Load()))},
 		total("connections_total", "Connections that were accepted.", &c.accepted),
 		requests,
 		total("received_bytes_total", "Bytes that clients sent, headers included.", &c.received),

@@ -20,7 +20,7 @@ const (
 // Metric is one thing that a plugin counts or measures. The station's metrics
 // show it as station_KIND_NAME, with the plugin's name as a label.
 type Metric struct {
-	Name    string     // of a-z, 0-9 and _, with its unit: journal_bytes, fsync_seconds; a Counter ends in _total and nothing else does
+	Name    string     // a-z, 0-9 and _, with its unit, such as journal_bytes; only a Counter ends in _total, and it must
 	Help    string     // what it is: one line
 	Type    MetricType // what its values mean
 	Label   string     // what tells its samples apart, such as "status"; empty where there is only one

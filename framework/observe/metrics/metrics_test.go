@@ -32,12 +32,12 @@ func TestPage(t *testing.T) {
 	commits.Batch(3, 2, time.Millisecond)
 	wait := plugin.NewBuckets(0.1, 1)
 	wait.Observe(0.5)
-	waits := wait.Metric("fsync_seconds", "Syncs.")
+	waits := wait.Metric("fsync_duration_seconds", "Syncs.")
 	var p Page
 	p.Calls(calls)
 	p.Commits(commits)
 	p.Gauge("station_info", "This.", 1, "station", "here", "version", "1.2.3")
-	p.Metric("station_storage_fsync_seconds", &waits, "plugin", "tsv")
+	p.Metric("station_storage_fsync_duration_seconds", &waits, "plugin", "tsv")
 	p.Metric("station_transport_requests_total", &plugin.Metric{
 		Help: "Requests.", Type: plugin.Counter, Label: "status", Samples: []plugin.Sample{{Label: "2xx", Value: 7}, {Label: "5xx", Value: 1}},
 	}, "plugin", "http")
@@ -57,7 +57,7 @@ func TestPage(t *testing.T) {
 		`station_commits_total{outcome="failed"} 1`,
 		`station_commit_batch_size_bucket{le="4"} 1`,
 		`station_info{station="here",version="1.2.3"} 1`,
-		`station_storage_fsync_seconds_bucket{plugin="tsv",le="1"} 1`,
+		`station_storage_fsync_duration_seconds_bucket{plugin="tsv",le="1"} 1`,
 		`station_transport_requests_total{plugin="http",status="2xx"} 7`,
 	} {
 		if !strings.Contains(text, want+"\n") {

@@ -279,7 +279,7 @@ func (s *Store) Health(context.Context) plugin.Health {
 
 // Metrics implements plugin.Plugin. It reads memory alone.
 func (s *Store) Metrics(context.Context) []plugin.Metric {
-	return []plugin.Metric{s.changes.Metric("change_seconds", "How long the database took for a change, until that was durable.")}
+	return []plugin.Metric{s.changes.Metric("transaction_duration_seconds", "Duration of write transactions, until they are durable.")}
 }
 
 // Close closes the database, once the calls that run have ended.
