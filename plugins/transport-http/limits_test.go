@@ -250,7 +250,7 @@ func TestCallLog(t *testing.T) {
 	for target, want := range map[string]string{
 		"/objects/a?password=secret":      `path=/objects/a status=201 bytes=5 duration_ms=[0-9.]+ object=a`,
 		"/objects/a/":                     `path=/objects/a/ status=201 bytes=5 duration_ms=[0-9.]+ object=a`,
-		"/api/objects/b@here/state":      `path=/objects/b@here status=201 bytes=5 duration_ms=[0-9.]+ object=b`,
+		"/api/objects/b@here/state":       `path=/api/objects/b@here/state status=201 bytes=5 duration_ms=[0-9.]+ object=b`,
 		"/objects/a?breaks&secret=secret": `path=/objects/a status=201 bytes=5 duration_ms=[0-9.]+ object=a broken_off=true`,
 		"/a%0Alevel=ERROR":                `path="/a\\nlevel=ERROR" status=201 bytes=5 duration_ms=[0-9.]+`,
 		"/reset/secret":                   `path=/reset/… status=201 bytes=5 duration_ms=[0-9.]+`,

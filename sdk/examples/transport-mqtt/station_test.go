@@ -66,14 +66,14 @@ transport "mqtt" {
 	}{
 		{http.DefaultTransport, "POST", web + "/objects/counter", `200 {"count":1}<nil>`},
 		{mqtt, "POST", mail + "/objects/counter", `200 {"count":2}<nil>`},
-		{mqtt, "GET", mail + "/api/objects/counter/source", `200 {"count":2}<nil>`}, // visitors see no source
+		{mqtt, "GET", mail + "/objects/counter?source=true", `200 {"count":2}<nil>`}, // visitors see no source
 		{http.DefaultTransport, "GET", web + "/objects/counter", `200 {"count":2}<nil>`},
 	} {
 		if got := over(c.over, c.method, c.url, time.Minute); got != c.want {
 			t.Errorf("%s %s: %s, want %s", c.method, c.url, got, c.want)
 		}
 	}
-	if got := over(mqtt, "GET", mail+"/objects", time.Minute); !strings.HasPrefix(got, "404 ") {
+	if got := over(mqtt, "GET", mail+"/api/objects", time.Minute); !strings.HasPrefix(got, "404 ") {
 		t.Errorf("a visitor who asks for all objects gets %s", got)
 	}
 }

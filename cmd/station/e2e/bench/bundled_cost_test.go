@@ -3,6 +3,8 @@
 package bench_test
 
 import (
+	"bytes"
+	"encoding/json"
 	"net/http"
 	"strings"
 	"testing"
@@ -41,9 +43,11 @@ func fill(s *stationtest.Station, object, script, seed string, n int) {
 	}
 	c := stationtest.NewClient(s.T)
 	publish := func(code string) {
-		if a := s.CallBundled(c, "PUT", object, "?source=true", map[string]any{"code": code}); a.Code != http.StatusOK {
-			s.T.Fatalf("%s: %d %s", object, a.Code, a.Body)
+		body, err := json.Marshal(map[string]string{"code": code})
+		if err != nil {
+			s.T.Fatal(err)
 		}
+		s.Exchange(http.MethodPut, "/api/objects/"+object+"/source", bytes.NewReader(body), http.StatusOK)
 	}
 	publish(string(text) + seed)
 	for from := 1; from <= n; from += 200 {

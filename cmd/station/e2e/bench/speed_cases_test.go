@@ -67,7 +67,7 @@ func countsOf(s *stationtest.Station, paths []string) (sum int) {
 
 func (r *report) reads(t *testing.T) {
 	s := stationtest.StartWithScripts(t)
-	for _, what := range []struct{ name, path string }{{"state", stationtest.CounterPath + "?state=true"}, {"source", stationtest.HelloPath + "?source=true"}} {
+	for _, what := range []struct{ name, path string }{{"state", "/api" + stationtest.CounterPath + "/state"}, {"source", "/api" + stationtest.HelloPath + "/source"}} {
 		t.Run(what.name, func(t *testing.T) {
 			r.measure(t, trial{what: "read of an object's " + what.name, on: subjectOf(s), traffic: only(what.path, 64)})
 		})
@@ -82,7 +82,7 @@ func (r *report) mixed(t *testing.T) {
 	s := stationtest.StartWithScripts(t, scripts...)
 	w := traffic{connections: 64}
 	for _, path := range paths {
-		w.requests = append(w.requests, request{http.MethodGet, path, ""}, request{http.MethodGet, path + "?state=true", ""})
+		w.requests = append(w.requests, request{http.MethodGet, path, ""}, request{http.MethodGet, "/api" + path + "/state", ""})
 	}
 	rnd, sums := rand.New(rand.NewPCG(1, 2)), zipf(n)
 	for i := range 20_000 {

@@ -175,9 +175,9 @@ func (s *endurance) client(rnd *rand.Rand) {
 		case 2:
 			answered = s.look(c, request{http.MethodGet, stationtest.HelloPath, ""}, nil)
 		case 3:
-			answered = s.look(c, request{http.MethodGet, o.path + "?logs=true&limit=10", ""}, nil)
+			answered = s.look(c, request{http.MethodGet, "/api" + o.path + "/logs?limit=10", ""}, nil)
 		default:
-			answered = s.look(c, request{http.MethodGet, o.path + "?state=true", ""}, o)
+			answered = s.look(c, request{http.MethodGet, "/api" + o.path + "/state", ""}, o)
 		}
 		if !answered {
 			time.Sleep(2 * time.Millisecond) // who was refused does not hurry

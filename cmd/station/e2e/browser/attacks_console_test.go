@@ -39,7 +39,7 @@ const reachScript = `(async (at, mark) => {
   await attempt("its own address, as a worker", () => navigator.serviceWorker.register("/console/-/app/main.js"))
   await attempt("the way to objects", async () => (await fetch(at + "open?object=bank", { redirect: "manual", credentials: "include" })).ok)
   await attempt("what the station tells it", () => new Promise((done, refused) => {
-    const e = new EventSource(at.replace("console/", "changes"))
+    const e = new EventSource(at.replace("console/", "api/changes"))
     e.onmessage = e.onerror = event => { e.close(); event.data ? done(true) : refused() }
   }))
   return reached

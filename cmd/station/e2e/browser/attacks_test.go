@@ -74,8 +74,8 @@ func hostilePages(operator, visitors, foreign string) []hostilePage {
 	return []hostilePage{
 		{"an object", stationtest.SiteURL("evil", operator)},
 		{"an object, seen by visitors", stationtest.SiteURL("evil", visitors)},
-		{"an object below /api/objects", operator + "/objects/evil@station1"},
-		{"an object below /api/objects, seen by visitors", visitors + "/objects/evil"},
+		{"an object below /objects", operator + "/objects/evil@station1"},
+		{"an object below /objects, seen by visitors", visitors + "/objects/evil"},
 		{"another server", foreign},
 		{"another server at localhost", strings.Replace(foreign, "127.0.0.1", "localhost", 1)},
 		{"another server at a name below the victim's", stationtest.SiteURL("x.shop", foreign)},

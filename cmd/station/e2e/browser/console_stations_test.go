@@ -128,7 +128,7 @@ func asideCount(c *stationtest.Cluster, t *testing.T, at *stationtest.Member) in
 		t.Fatalf("set aside are %s", a.Body)
 	}
 	var change struct{ State struct{ Count int } }
-	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts/"+url.QueryEscape(list.Changes[0].ID), ""); json.Unmarshal([]byte(a.Body), &change) != nil {
+	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts/"+url.PathEscape(list.Changes[0].ID), ""); json.Unmarshal([]byte(a.Body), &change) != nil {
 		t.Fatalf("the change is %s", a.Body)
 	}
 	return change.State.Count

@@ -120,7 +120,7 @@ function POST() return { a = state.get("a"), b = state.get("b"), file = tonumber
 		t.Errorf("the copy lacks an object: %s", r)
 	}
 	for _, state := range []string{"stopped", "waiting"} {
-		if r := stationtest.Send(t, c, "GET", s.URL+"/jobs", "", nil); !strings.Contains(r.Body, `"object_id":"nightly","state":"`+state+`"`) {
+		if r := stationtest.Send(t, c, "GET", s.URL+"/api/jobs", "", nil); !strings.Contains(r.Body, `"object_id":"nightly","state":"`+state+`"`) {
 			t.Errorf("the nightly job must be %s: %s", state, r)
 		}
 		stationtest.Shell(t, again, s.URL, stationtest.DeployBlock(t, "sh", "station jobs resume"))

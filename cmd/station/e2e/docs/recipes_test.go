@@ -47,7 +47,7 @@ func TestRecipes(t *testing.T) {
 func checkOwnTests(t *testing.T, s *stationtest.Station) {
 	for _, b := range stationtest.CodeBlocks(t, "RECIPES.md") {
 		if name := scriptName.FindStringSubmatch(b.Text); name != nil && strings.Contains(b.Text, "function test_") {
-			if r := stationtest.Send(t, stationtest.LoopbackClient(), "GET", s.URL+"/api/objects/"+name[1]+"/test", "", nil); r.Status != http.StatusOK || !strings.Contains(r.Body, `"failed":0`) {
+			if r := stationtest.Send(t, stationtest.LoopbackClient(), "POST", s.URL+"/api/objects/"+name[1]+"/test", "", nil); r.Status != http.StatusOK || !strings.Contains(r.Body, `"failed":0`) {
 				t.Errorf("the tests of %s: %s", name[1], r)
 			}
 		}

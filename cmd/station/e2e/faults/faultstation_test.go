@@ -177,7 +177,7 @@ func (p pluginState) steady() bool { return p.Healthy && time.Since(p.UpSince) >
 func (b *bench) plugins() map[string]pluginState {
 	b.t.Helper()
 	var answer struct{ Plugins []pluginState }
-	a := stationtest.Get(b.t.Context(), stationtest.OneShotClient(), b.URL+"/plugins")
+	a := stationtest.Get(b.t.Context(), stationtest.OneShotClient(), b.URL+"/api/plugins")
 	if err := json.Unmarshal([]byte(a.Body), &answer); a.Status != http.StatusOK || err != nil {
 		b.t.Fatalf("GET /api/plugins: %d %s (%v)", a.Status, a.Body, err)
 	}

@@ -155,7 +155,7 @@ func killStorage(t *testing.T, program string, flags []string) {
 		stationtest.Until(t, "another storage plugin runs", func() bool { p := s.Plugins()[program]; return p != 0 && p != pid })
 		// The log is read from storage; state that is warm is answered without it.
 		stationtest.Until(t, "the counter's log answers", func() bool {
-			return stationtest.Get(t.Context(), probe, s.URL+stationtest.CounterPath+"?logs=true&limit=1").Status == http.StatusOK
+			return stationtest.Get(t.Context(), probe, s.URL+"/api"+stationtest.CounterPath+"/logs?limit=1").Status == http.StatusOK
 		})
 		stationtest.Within(t, "answering again after a kill", time.Since(began), 2*time.Second)
 		up = time.Now()

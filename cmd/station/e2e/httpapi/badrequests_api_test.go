@@ -188,7 +188,7 @@ func queries() []badRequest {
 func looks() []badRequest {
 	all := byCode("look", map[string][]string{
 		"bad_parameter": {
-			"state=true&logs=true", "logs=true&state=true", "source=true&object=true", "version=1&source=true", "metadata=true&test=true", "diff=1..2&version=1", "state=true&versions=true", "source=true&logs=true&state=true",
+			"state=true&logs=true", "logs=true&state=true", "source=true&file=f", "version=1&source=true", "metadata=true&test=true", "files=true&version=1", "state=true&versions=true", "source=true&logs=true&state=true",
 			"logs=true&limit=0", "logs=true&limit=-1", "logs=true&limit=1001", "logs=true&limit=x", "logs=true&limit=", "logs=true&limit=1e3", "logs=true&limit=0x10", "logs=true&limit=99999999999999999999", "logs=true&limit=%201",
 			"logs=true&limit=10&limit=0", "state=true&limit=0", "state=true&limit=1.5", "versions=true&limit=1001", "logs=true&order=up", "logs=true&order=", "logs=true&order=ASC", "logs=true&level=LOUD", "logs=true&level=INFO,",
 			"logs=true&level=", "state=true&key=a&limit=1", "state=true&key=a&prefix=b", "state=true&key=&cursor=YQ", "state=true&order=up", "state=true&key=a&delimiter=:",
@@ -198,12 +198,18 @@ func looks() []badRequest {
 		},
 		"bad_version": {
 			"version=0", "version=-1", "version=", "version=x", "version=1.0", "version=%2B1", "version=01x", "version=18446744073709551616", "version=true", "version=1&version=0",
-			"diff=", "diff=1", "diff=x..y", "diff=0..1", "diff=1..0", "diff=..1", "diff=..", "diff=1...2", "diff=-1..2", "diff=1..18446744073709551616", "diff=1..2..3",
 		},
 		"unknown_parameter": {
-			"source=true&x=1", "metadata=true&limit=1", "test=true&name=x", "version=1&x=", "versions=true&order=asc", "state=true&level=INFO", "diff=1..2&context=3",
+			"source=true&x=1", "metadata=true&limit=1", "test=true&name=x", "version=1&x=", "versions=true&order=asc", "state=true&level=INFO",
 		},
 	}, func(code, text string) badRequest { return bad("", getOf("/objects/target?"+text), 400, code) })
+	all = append(all, byCode("diff", map[string][]string{
+		"bad_version": {
+			"", "from=", "from=x&to=y", "from=0&to=1", "from=1&to=0", "to=1", "from=&to=", "from=1&to=.2", "from=-1&to=2",
+			"from=1&to=18446744073709551616", "from=1..2",
+		},
+		"unknown_parameter": {"from=1&to=2&context=3"},
+	}, func(code, text string) badRequest { return bad("", getOf("/api/objects/target/diff?"+text), 400, code) })...)
 	all = append(all, each("list", []string{"limit=0", "limit=1001", "limit=x", "limit="}, func(text string) badRequest {
 		return bad("", getOf("/api/objects?"+text), 400, "bad_parameter")
 	})...)
@@ -281,7 +287,7 @@ func sources() []badRequest {
 		bad("a deletion on a bad condition", requestOf("DELETE", "/api/objects/target", "", "If-Match: a, b"), 400, "bad_if_match"),
 		bad("a deletion of nothing", requestOf("DELETE", "/api/objects/absent", ""), 404, "not_found"),
 		bad("a deletion with a foreign parameter", requestOf("DELETE", "/api/objects/target?x=1", ""), 400, "unknown_parameter"),
-		bad("a deletion and a source", requestOf("DELETE", "/api/objects/target?source=true", ""), 400, "bad_parameter"),
+		bad("a deletion and a source", requestOf("DELETE", "/api/objects/target?source=true", ""), 400, "unknown_parameter"),
 		bad("a rollback to what is not there", rollback(`{"action":"rollback","version_id":999}`), 404, "no_such_version"),
 		bad("a rollback of no object", requestOf("POST", "/objects/absent?action=rollback&version_id=1", ""), 404, "not_found"),
 		bad("a rollback on another station", requestOf("POST", "/objects/target@elsewhere?action=rollback&version_id=1", ""), 404, "no_such_station"),
@@ -297,33 +303,33 @@ func stateWrites() []badRequest {
 	}
 	all := each("value", []string{
 		"", "x", "{", "[1,]", "nul", "1 2", `"a`, "NaN", "1e400", "-", "01", "\xff", "\"\xff\"", "{}x", strings.Repeat("[", 200) + strings.Repeat("]", 200), `{"a":`, "\x00",
-	}, func(text string) badRequest { return bad("", put("&key=k", text, typeJSON), 400, "bad_json") })
+	}, func(text string) badRequest { return bad("", put("?key=k", text, typeJSON), 400, "bad_json") })
 	all = append(all, each("value", []string{"1e300", "[1,9.1e15]", `{"a":{"b":-1e20}}`}, func(text string) badRequest {
-		return bad("", put("&key=k", text, typeJSON), 422, "bad_value")
+		return bad("", put("?key=k", text, typeJSON), 422, "bad_value")
 	})...)
 	return append(all,
 		bad("a value without a key", put("", "1", typeJSON), 400, "bad_parameter"),
-		bad("an empty key", put("&key=", "1", typeJSON), 400, "bad_key"),
-		bad("a key of 513 bytes", put("&key="+strings.Repeat("k", 513), "1", typeJSON), 413, "key_limit"),
-		bad("a key that is no text", put("&key=%ff", "1", typeJSON), 400, "bad_query"),
-		bad("a value above 256 KiB", put("&key=k", `"`+strings.Repeat("x", 256<<10)+`"`, typeJSON), 413, "value_limit"),
-		bad("a value above 8 MiB", put("&key=k", strings.Repeat(" ", 8<<20+1), typeJSON), 413, "too_large"),
-		bad("a value that is a form", put("&key=k", end, typeMultipart), 415, "unsupported_content_type"),
-		bad("a value that is an image", put("&key=k", "1", "Content-Type: image/png"), 415, "unsupported_content_type"),
-		bad("a compressed value", put("&key=k", "1", "Content-Encoding: gzip"), 415, "unsupported_content_encoding"),
-		bad("a value with a foreign parameter", put("&key=k&prefix=x", "1"), 400, "unknown_parameter"),
-		bad("a value from another site", put("&key=k", "1", "Origin: null"), 403, "cross_origin"),
+		bad("an empty key", put("?key=", "1", typeJSON), 400, "bad_key"),
+		bad("a key of 513 bytes", put("?key="+strings.Repeat("k", 513), "1", typeJSON), 413, "key_limit"),
+		bad("a key that is no text", put("?key=%ff", "1", typeJSON), 400, "bad_query"),
+		bad("a value above 256 KiB", put("?key=k", `"`+strings.Repeat("x", 256<<10)+`"`, typeJSON), 413, "value_limit"),
+		bad("a value above 8 MiB", put("?key=k", strings.Repeat(" ", 8<<20+1), typeJSON), 413, "too_large"),
+		bad("a value that is a form", put("?key=k", end, typeMultipart), 415, "unsupported_content_type"),
+		bad("a value that is an image", put("?key=k", "1", "Content-Type: image/png"), 415, "unsupported_content_type"),
+		bad("a compressed value", put("?key=k", "1", "Content-Encoding: gzip"), 415, "unsupported_content_encoding"),
+		bad("a value with a foreign parameter", put("?key=k&prefix=x", "1"), 400, "unknown_parameter"),
+		bad("a value from another site", put("?key=k", "1", "Origin: null"), 403, "cross_origin"),
 		bad("a value for no object", requestOf("PUT", "/api/objects/absent/state?key=k", "1"), 404, "not_found"),
 		bad("a value for another station", requestOf("PUT", "/api/objects/target@elsewhere/state?key=k", "1"), 404, "no_such_station"),
-		bad("a value on a bad condition", put("&key=k", "1", "If-Match: a, b"), 400, "bad_if_match"),
-		bad("a value where there is none", put("&key=absent", "1", "If-Match: *"), 412, "precondition_failed"),
-		bad("a value that is not the one", put("&key=touched", "1", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
+		bad("a value on a bad condition", put("?key=k", "1", "If-Match: a, b"), 400, "bad_if_match"),
+		bad("a value where there is none", put("?key=absent", "1", "If-Match: *"), 412, "precondition_failed"),
+		bad("a value that is not the one", put("?key=touched", "1", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
 		bad("a value by POST", requestOf("POST", "/api/objects/target/state?key=k", "1"), 405, "method_not_allowed"),
 		bad("a deletion of all keys", requestOf("DELETE", "/api/objects/target/state", ""), 400, "bad_parameter"),
 		bad("a deletion of keys by their beginning", requestOf("DELETE", "/api/objects/target/state?key=k&prefix=t", ""), 400, "unknown_parameter"),
 		bad("a deletion of a key that is not there", requestOf("DELETE", "/api/objects/target/state?key=absent", ""), 404, "no_such_key"),
 		bad("a deletion of a key from another site", requestOf("DELETE", "/api/objects/target/state?key=touched", "", "Origin: http://evil.example"), 403, "cross_origin"),
-		cutShort(bad("a value whose length is longer than it is", put("&key=k", "1", "Content-Length: 10"), 400, "bad_body")),
+		cutShort(bad("a value whose length is longer than it is", put("?key=k", "1", "Content-Length: 10"), 400, "bad_body")),
 	)
 }
 
@@ -337,7 +343,9 @@ func fileChanges() []badRequest {
 		"", ".", "..", "%2f", "a%2f", "a%2f%2fb", "%2fetc%2fpasswd", "..%2ff", "..%2f..%2f..%2fetc%2fpasswd", "a%5cb", "..%5cf", "/etc/passwd", "../f", "a/../f", "f%00", "%00", "f%00.png", "f%0d%0aX-Evil:1", "f%0a", "%7f", strings.Repeat("n", 1025), strings.Repeat("%2e%2e%2f", 100),
 	}
 	all := each("file to put", names, func(text string) badRequest { return bad("", put(text, "x"), 400, "bad_file_name") })
-	all = append(all, each("file to get", names, func(text string) badRequest { return bad("", getOf("/api/objects/album/files/"+text), 400, "bad_file_name") })...)
+	all = append(all, each("file to get", names, func(text string) badRequest {
+		return bad("", getOf("/api/objects/album/files/"+text), 400, "bad_file_name")
+	})...)
 	all = append(all, each("file to delete", names, func(text string) badRequest {
 		return bad("", requestOf("DELETE", "/api/objects/album/files/"+text, ""), 400, "bad_file_name")
 	})...)
@@ -348,7 +356,7 @@ func fileChanges() []badRequest {
 		return bad("", put("f", "x", "If-Match: "+text), 400, "bad_if_match")
 	})...)
 	return append(all,
-		bad("a name that is no text", put("%ff", "x"), 400, "bad_query"),
+		bad("a name that is no text", put("%ff", "x"), 400, "bad_file_name"),
 		bad("a file that is not there", getOf("/api/objects/album/files/absent"), 404, "no_such_file"),
 		bad("a deletion of a file that is not there", requestOf("DELETE", "/api/objects/album/files/absent", ""), 404, "no_such_file"),
 		bad("an old file", put("f", "x", "If-Match: "+strings.Repeat("0", 64)), 412, "precondition_failed"),
@@ -362,8 +370,8 @@ func fileChanges() []badRequest {
 		bad("a file of no object", requestOf("PUT", "/api/objects/absent/files/f", "x"), 404, "not_found"),
 		bad("a file of another station", requestOf("PUT", "/api/objects/album@elsewhere/files/f", "x"), 404, "no_such_station"),
 		bad("a file by POST", requestOf("POST", "/api/objects/album/files/f", "x"), 405, "method_not_allowed"),
-		bad("a file and the state", put("f&state=true", "x"), 400, "bad_parameter"),
-		bad("a file with a foreign parameter", put("f&x=1", "x"), 400, "unknown_parameter"),
+		bad("a file and the state", put("f?state=true", "x"), 400, "unknown_parameter"),
+		bad("a file with a foreign parameter", put("f?x=1", "x"), 400, "unknown_parameter"),
 		bad("the files with a limit of 0", getOf("/api/objects/album/files?limit=0"), 400, "bad_parameter"),
 		bad("the files behind no cursor", getOf("/api/objects/album/files?cursor=!"), 400, "bad_cursor"),
 		bad("a change of all files", requestOf("DELETE", "/api/objects/album/files", ""), 405, "method_not_allowed"),
@@ -526,10 +534,11 @@ func archives() []badRequest {
 		return bad("", put(zeros, "Content-Type: "+text), 415, "unsupported_content_type")
 	})...)
 	all = append(all, byCode("export", map[string][]string{
-		"unknown_parameter": {"export=true&x=1", "export=true&limit=1", "export=true&prefix=a", "export=true&key=touched"},
-		"bad_parameter":     {"export=true&import=true", "export=true&source=true", "export=true&file=f", "version=1&export=true"},
-		"bad_query":         {"export=true&%", "export=true&a=%ff"},
-	}, func(code, text string) badRequest { return bad("", getOf("/objects/target?"+text), 400, code) })...)
+		"unknown_parameter": {"x=1", "limit=1", "prefix=a", "key=touched", "import=true", "source=true", "file=f", "version=1"},
+		"bad_query":         {"%", "a=%ff"},
+	}, func(code, text string) badRequest {
+		return bad("", getOf("/api/objects/target/export?"+text), 400, code)
+	})...)
 	for _, method := range []string{"POST", "PUT", "PATCH", "DELETE"} {
 		all = append(all, bad(method+" of an export", requestOf(method, "/api/objects/target/export", zeros), 405, "method_not_allowed"))
 	}
@@ -547,7 +556,7 @@ func archives() []badRequest {
 		bad("an import on another station", requestOf("PUT", "/api/objects/made@elsewhere/import", zeros), 404, "no_such_station"),
 		bad("an import from another site", put(zeros, "Origin: http://evil.example"), 403, "cross_origin"),
 		bad("an import with a foreign parameter", requestOf("PUT", "/api/objects/made/import?force=true", zeros), 400, "unknown_parameter"),
-		bad("an import and a source", requestOf("PUT", "/api/objects/made/import?source=true", zeros), 400, "bad_parameter"),
+		bad("an import and a source", requestOf("PUT", "/api/objects/made/import?source=true", zeros), 400, "unknown_parameter"),
 		bad("a compressed import", put(zeros, "Content-Encoding: gzip"), 415, "unsupported_content_encoding"),
 		bad("an import of chunks that are none", put("x\r\n", "Transfer-Encoding: chunked"), 400, "bad_body"),
 		cutShort(bad("an import whose length is longer than it is", put(zeros[:100], "Content-Length: 1024"), 400, "bad_body")),

@@ -31,7 +31,7 @@ func paths() []badRequest {
 	all := each("path", []string{
 		"/", "//", "///", "/object", "/Objects", "/OBJECTS", "/objects/target//", "/objects/target/x", "//objects", "//objects/target", "/objects//target", "/./objects", "/./objects/target",
 		"/../objects/target", "/objects/../objects/target", "/objects/./target", "/objects/target/..", "/objects/target/.", "/x/../objects", "/objects%2ftarget", "/objects%2Ftarget", "/%6fbjects", "/%6fbjects/target",
-		"/objects%00", "/objects%20", "/api/objects;x", "/%2e%2e/objects", "/%2e%2e%2f%2e%2e%2fetc%2fpasswd", "/..%2fobjects", "/..;/objects", "/.;/objects/target", "/\\objects", "/%5cobjects", "/objects\\target", "/%c0%ae%c0%ae/objects",
+		"/objects%00", "/objects%20", "/objects;x", "/%2e%2e/objects", "/%2e%2e%2f%2e%2e%2fetc%2fpasswd", "/..%2fobjects", "/..;/objects", "/.;/objects/target", "/\\objects", "/%5cobjects", "/objects\\target", "/%c0%ae%c0%ae/objects",
 		"/health/", "/health/ready/", "/healthz", "/Health", "/plugins/x", "/favicon.ico", "/.git/config", "/.env", "/admin", "/cluster", "/debug/pprof/", "/scripts/target.lua", "/data/state/target/state.tsv",
 		"/" + strings.Repeat("a/", 1000), "/" + strings.Repeat("../", 1000) + "etc/passwd", "/%F0%9F%92%A3", "/%ff",
 	}, func(text string) badRequest { return bad("", getOf(text), 404, "no_such_path") })
@@ -69,14 +69,14 @@ func methods() []badRequest {
 		})
 	all = append(all, each("method", []string{"", " GET", "GE T", "GET\t", "G(T", "G\x00T", "GËT", "{}"},
 		func(text string) badRequest { return plain("", requestOf(text, "/objects/target", ""), 400) })...)
-	for _, path := range []string{"/api/objects", "/api/plugins", "/health", "/health/ready", "/api/objects/target/logs", "/api/objects/target/versions", "/api/objects/target", "/api/objects/target/versions/1", "/api/objects/target/diff?from=1&to=1"} {
+	for _, path := range []string{"/api/objects", "/api/plugins", "/health", "/health/ready", "/api/objects/target/logs", "/api/objects/target/versions", "/api/objects/target/status", "/api/objects/target/versions/1", "/api/objects/target/diff?from=1&to=1"} {
 		for _, method := range []string{"POST", "DELETE"} {
 			all = append(all, bad(method+" "+path, requestOf(method, path, ""), 405, "method_not_allowed"))
 		}
 	}
 	return append(all,
-		bad("GET of a deletion", getOf("/api/objects/target"), 405, "method_not_allowed"),
-		bad("POST of a deletion", requestOf("POST", "/api/objects/target", ""), 405, "method_not_allowed"),
+		bad("PUT of the metadata", requestOf("PUT", "/api/objects/target", ""), 405, "method_not_allowed"),
+		bad("POST of the metadata", requestOf("POST", "/api/objects/target", ""), 405, "method_not_allowed"),
 		bad("a method that the object lacks", requestOf("PATCH", "/objects/still", ""), 405, "method_not_allowed"),
 		fine("a method in a header is none", requestOf("GET", "/objects/still", "", "X-HTTP-Method-Override: DELETE"), 200),
 	)

@@ -118,8 +118,8 @@ func everything(s *stationtest.Station) map[string]string {
 	}
 	look("/api/objects")
 	for name := range badObjects {
-		for _, flag := range []string{"source", "state", "logs", "versions", "metadata"} {
-			look("/objects/" + name + "?" + flag + "=true")
+		for _, rest := range []string{"/source", "/state", "/logs", "/versions", ""} {
+			look("/api/objects/" + name + rest)
 		}
 	}
 	for _, name := range []string{"f", "evil.svg", "evil.html"} {

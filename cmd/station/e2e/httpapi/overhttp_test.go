@@ -109,7 +109,7 @@ func (o overHTTP) request(t *testing.T, a inquiry) *http.Request {
 			q.Set(name, value)
 		}
 	}
-	media := a.media
+	media, apiPath := a.media, "/api"+path
 	switch a.do {
 	case "call":
 		method = a.method
@@ -118,41 +118,50 @@ func (o overHTTP) request(t *testing.T, a inquiry) *http.Request {
 		}
 	case "objects":
 		path = "/api/objects"
-	case "plugins", "health":
-		path = "/" + a.do
+	case "plugins":
+		path = "/api/plugins"
+	case "health":
+		path = "/health"
+	case "metadata":
+		path = apiPath
+	case "test":
+		method, path = http.MethodPost, apiPath+"/test"
 	case "ready":
 		path = "/health/ready"
 	case "file", "put_file", "delete_file":
-		q.Set("file", a.name)
+		path = apiPath + "/files/" + url.PathEscape(a.name)
 		method = map[string]string{"file": http.MethodGet, "put_file": http.MethodPut, "delete_file": http.MethodDelete}[a.do]
 		if a.ifMatch != "" {
 			header.Set("If-Match", `"`+a.ifMatch+`"`)
 		}
 	case "set_state", "delete_state":
-		q.Set("state", "true")
+		path = apiPath + "/state"
 		method = map[string]string{"set_state": http.MethodPut, "delete_state": http.MethodDelete}[a.do]
 	case "version":
-		q.Set("version", strconv.FormatUint(a.version, 10))
+		path = apiPath + "/versions/" + strconv.FormatUint(a.version, 10)
 	case "diff":
-		q.Set("diff", fmt.Sprintf("%d..%d", a.version, a.to))
+		path = apiPath + "/diff"
+		q.Set("from", fmt.Sprint(a.version))
+		q.Set("to", fmt.Sprint(a.to))
 	case "delete":
 		method = http.MethodDelete
-		q.Set("object", "true")
+		path = apiPath
 		if a.ifMatch != "" {
 			header.Set("If-Match", `"`+a.ifMatch+`"`)
 		}
 	case "publish":
 		method, media = http.MethodPut, "application/json"
-		q.Set("source", "true")
+		path = apiPath + "/source"
 		body = jsonText(t, map[string]any{"code": a.code, "author": a.author, "message": a.message})
 		if a.ifMatch != "" {
 			header.Set("If-Match", `"`+a.ifMatch+`"`)
 		}
 	case "rollback":
 		method, media = http.MethodPost, "application/json"
-		body = jsonText(t, map[string]any{"action": "rollback", "version_id": a.version, "author": a.author, "message": a.message})
+		path = apiPath + "/rollback"
+		body = jsonText(t, map[string]any{"version_id": a.version, "author": a.author, "message": a.message})
 	default:
-		q.Set(a.do, "true")
+		path = apiPath + "/" + a.do
 	}
 	for name, value := range map[string]string{"key": a.key, "prefix": a.prefix, "cursor": a.cursor, "limit": strconv.Itoa(a.limit), "level": strings.Join(a.levels, ",")} {
 		set(name, value)

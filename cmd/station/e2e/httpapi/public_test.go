@@ -19,55 +19,72 @@ var stationOperations = []struct{ name, body string }{
 	{"GET /", ""},
 	{"GET /console/", ""},
 	{"GET /console/open", ""},
-	{"GET /objects", ""},
-	{"GET /figures", ""},
+	{"GET /api/objects", ""},
+	{"GET /api/stats", ""},
 	{"GET /health/summary", ""},
+	{"GET /api/objects/{id}/source", ""},
+	{"PUT /api/objects/{id}/source", `{"code":"function GET() return 'taken over' end"}`},
+	{"GET /api/objects/{id}/versions", ""},
+	{"GET /api/objects/{id}/versions/{n}", ""},
+	{"GET /api/objects/{id}/diff", ""},
+	{"GET /api/objects/{id}", ""},
+	{"GET /api/objects/{id}/state", ""},
+	{"PUT /api/objects/{id}/state", `"taken over"`},
+	{"DELETE /api/objects/{id}/state", ""},
+	{"GET /api/objects/{id}/files", ""},
+	{"PUT /api/objects/{id}/files", "taken over"},
+	{"GET /api/objects/{id}/files/{name}", ""},
+	{"PUT /api/objects/{id}/files/{name}", "taken over"},
+	{"DELETE /api/objects/{id}/files/{name}", ""},
+	{"GET /api/objects/{id}/status", ""},
+	{"GET /api/objects/{id}/jobs", ""},
+	{"POST /api/objects/{id}/jobs", `{"action":"resume"}`},
+	{"GET /api/objects/{id}/calls", ""},
+	{"POST /api/objects/{id}/calls", `{"repeat":"x"}`},
+	{"GET /api/objects/{id}/logs", ""},
+	{"POST /api/objects/{id}/test", `{"code": "x"}`},
+	{"GET /api/objects/{id}/export", ""},
+	{"PUT /api/objects/{id}/import", ""},
+	{"DELETE /api/objects/{id}", ""},
+	{"POST /api/objects/{id}/rollback", `{"version_id":1}`},
+	{"GET /api/plugins", ""},
+	{"GET /api/openapi.json", ""},
+	{"GET /metrics", ""},
+	{"POST /api/try", `{"object_id":"{id}"}`},
+	{"GET /api/jobs", ""},
+	{"GET /api/logs", ""},
+	{"GET /api/changes", ""},
+	{"GET /api/cluster/info", ""},
+	{"GET /api/cluster/stations", ""},
+	{"POST /api/cluster/move", `{"object_id":"{id}","to_station":"station2"}`},
+	{"POST /api/cluster/init", "{}"},
+	{"GET /api/cluster/token", ""},
+	{"POST /api/cluster/remove", `{"station_id":"station1"}`},
+	{"POST /api/cluster/recover", ""},
+	{"POST /api/cluster/drain", "{}"},
+	{"GET /api/cluster/conflicts", ""},
+	{"GET /api/cluster/conflicts/{id}", ""},
+	{"POST /api/cluster/conflicts/{id}/apply", ""},
+	{"DELETE /api/cluster/conflicts/{id}", ""},
+	{"GET /health/ready", ""},
+
+	// The aliases for the prototype's clients.
+	{"GET /objects", ""},
 	{"GET /objects/{id}?source=true", ""},
 	{"PUT /objects/{id}?source=true", `{"code":"function GET() return 'taken over' end"}`},
 	{"GET /objects/{id}?versions=true", ""},
-	{"GET /objects/{id}?version=N", ""},
-	{"GET /objects/{id}?diff=A..B", ""},
+	{"GET /objects/{id}?version={n}", ""},
 	{"GET /objects/{id}?metadata=true", ""},
 	{"GET /objects/{id}?state=true", ""},
-	{"PUT /objects/{id}?state=true", `"taken over"`},
-	{"DELETE /objects/{id}?state=true", ""},
 	{"GET /objects/{id}?files=true", ""},
-	{"PUT /objects/{id}?files=true", "taken over"},
-	{"GET /objects/{id}?file=NAME", ""},
-	{"PUT /objects/{id}?file=NAME", "taken over"},
-	{"DELETE /objects/{id}?file=NAME", ""},
+	{"GET /objects/{id}?file={name}", ""},
 	{"GET /objects/{id}?status=true", ""},
-	{"GET /objects/{id}?jobs=true", ""},
-	{"POST /objects/{id}?jobs=true", `{"action":"resume"}`},
-	{"GET /objects/{id}?calls=true", ""},
-	{"POST /objects/{id}?calls=true", `{"repeat":"x"}`},
 	{"GET /objects/{id}?logs=true", ""},
 	{"GET /objects/{id}?test=true", ""},
-	{"POST /objects/{id}?test=true", `{"code": "x"}`},
-	{"GET /objects/{id}?export=true", ""},
-	{"PUT /objects/{id}?import=true", ""},
-	{"DELETE /objects/{id}?object=true", ""},
 	{"POST /objects/{id} action=rollback", `{"action":"rollback","version_id":1}`},
-	{"GET /plugins", ""},
-	{"GET /openapi.json", ""},
-	{"GET /metrics", ""},
-	{"POST /try", `{"object_id":"{id}"}`},
-	{"GET /jobs", ""},
-	{"GET /logs", ""},
-	{"GET /changes", ""},
 	{"GET /cluster/info", ""},
 	{"GET /cluster/stations", ""},
 	{"POST /cluster/migrate", `{"object_id":"{id}","to_station":"station2"}`},
-	{"POST /cluster/init", "{}"},
-	{"GET /cluster/token", ""},
-	{"POST /cluster/remove", `{"station_id":"station1"}`},
-	{"POST /cluster/recover", ""},
-	{"POST /cluster/drain", "{}"},
-	{"GET /cluster/aside", ""},
-	{"GET /cluster/aside?change=ID", ""},
-	{"POST /cluster/aside", `{"change_id":"x"}`},
-	{"DELETE /cluster/aside?change=ID", ""},
-	{"GET /health/ready", ""},
 }
 
 const openScript = `
@@ -118,11 +135,11 @@ func visit(t *testing.T, c *http.Client, address string) {
 	for _, op := range stationOperations {
 		method, target, _ := strings.Cut(op.name, " ")
 		target, _, _ = strings.Cut(target, " ")
-		target = strings.NewReplacer("=N", "=1", "=A..B", "=1..1", "=NAME", "=note").Replace(target)
+		target = strings.NewReplacer("{n}", "1", "{name}", "note").Replace(target)
 		for _, id := range []string{"open", "closed", "nobody"} {
 			address := address + strings.Replace(target, "{id}", id, 1)
 			r := stationtest.Send(t, c, method, address, strings.Replace(op.body, "{id}", id, 1), nil)
-			switch public := strings.Contains(target, "{id}") && id == "open"; {
+			switch public := strings.HasPrefix(target, "/objects/{id}") && id == "open"; {
 			case public && (r.Status != http.StatusOK || !strings.Contains(r.Body, `"open":"answers"`)):
 				t.Errorf("%s of a public object does not call it: %s", op.name, r)
 			case !public && (r.Status != http.StatusNotFound || !strings.Contains(r.Body, `"status":"error"`)):
@@ -179,8 +196,8 @@ func checkOperations(t *testing.T) {
 func visited(s *stationtest.Station) string {
 	s.T.Helper()
 	all := ""
-	for _, path := range []string{"/objects", "/objects/open?versions=true", "/objects/closed?source=true", "/objects/closed?versions=true",
-		"/objects/closed?state=true", "/objects/closed?files=true", "/objects/closed?file=note", "/objects/closed?logs=true"} {
+	for _, path := range []string{"/api/objects", "/api/objects/open/versions", "/api/objects/closed/source", "/api/objects/closed/versions",
+		"/api/objects/closed/state", "/api/objects/closed/files", "/api/objects/closed/files/note", "/api/objects/closed/logs"} {
 		a := stationtest.Get(s.T.Context(), stationtest.NewClient(s.T), s.URL+path)
 		all += fmt.Sprintf("%s: %d %s\n", path, a.Status, a.Body)
 	}

@@ -109,7 +109,7 @@ func greetings(s *stationtest.Station) (all []tailed) {
 			Logs []tailed
 			Next string `json:"next_cursor"`
 		}
-		s.GetJSON(greeterPath+"?logs=true&order=asc&limit=1000&cursor="+cursor, &page)
+		s.GetJSON("/api"+greeterPath+"/logs?order=asc&limit=1000&cursor="+cursor, &page)
 		all = append(all, page.Logs...)
 		if cursor = page.Next; cursor == "" {
 			return all

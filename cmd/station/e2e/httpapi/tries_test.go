@@ -277,7 +277,7 @@ func (v *tries) everything(objects []string) map[string]string {
 	all := map[string]string{}
 	for _, o := range objects {
 		for _, what := range []string{"export", "status", "calls"} {
-			all[what+" of "+o] = v.look("/objects/" + o + "?" + what + "=true")
+			all[what+" of "+o] = v.look("/api/objects/" + o + "/" + what)
 		}
 	}
 	all["/metrics"] = strings.Join(figuresOfCalls.FindAllString(v.look("/metrics"), -1), "\n")

@@ -23,11 +23,11 @@ func TestNobodyReadsTheLog(t *testing.T) {
 			t.Parallel()
 			s := startUnread(t, log(t))
 			s.save("function GET() return 1 end")
-			s.gives("", "1")
+			s.gives("/objects/notes", "1")
 			s.save("function GET(") // which is logged
-			s.gives("?metadata=true", `"trouble":{`)
+			s.gives("/api/objects/notes", `"trouble":{`)
 			s.save("function GET() return 2 end")
-			s.gives("", "2")
+			s.gives("/objects/notes", "2")
 			if err := s.Stop(); err != nil {
 				t.Error(err)
 			}
@@ -81,7 +81,7 @@ func (s *unread) save(text string) {
 }
 
 // gives waits until the object answers so.
-func (s *unread) gives(query, want string) {
+func (s *unread) gives(path, want string) {
 	s.t.Helper()
 	stationtest.Until(s.t, "the object answers "+want, func() bool {
 		select {
@@ -89,7 +89,7 @@ func (s *unread) gives(query, want string) {
 			s.t.Fatalf("the station has ended: %v", s.Cmd.ProcessState)
 		default:
 		}
-		return strings.Contains(stationtest.Get(s.t.Context(), s.http, "http://localhost/objects/notes"+query).Body, want)
+		return strings.Contains(stationtest.Get(s.t.Context(), s.http, "http://localhost"+path).Body, want)
 	})
 }
 

@@ -342,7 +342,7 @@ func (s *Station) StoredCount() int {
 func (s *Station) CountOf(path string) int {
 	s.T.Helper()
 	var v struct{ State struct{ Count int } }
-	s.GetJSON(path+"?state=true&prefix=count", &v)
+	s.GetJSON("/api"+path+"/state?prefix=count", &v)
 	return v.State.Count
 }
 
@@ -358,7 +358,7 @@ func (s *Station) logged(path string) map[int]int {
 			}
 			NextCursor string `json:"next_cursor"`
 		}
-		s.GetJSON(path+"?logs=true&order=asc&limit=1000&cursor="+cursor, &page)
+		s.GetJSON("/api"+path+"/logs?order=asc&limit=1000&cursor="+cursor, &page)
 		for _, e := range page.Logs {
 			if e.Message == "Counter incremented" {
 				times[e.Count]++
