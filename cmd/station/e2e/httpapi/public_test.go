@@ -13,7 +13,7 @@ import (
 )
 
 // stationOperations are all that can be asked of a station beside calls of objects, as HTTP.md
-// writes them, with a body for those that take one. A new operation belongs here too: TestDoor
+// writes them, with a body for those that take one. A new operation belongs here too: TestPublicListener
 // shows that visitors do not have it.
 var stationOperations = []struct{ name, body string }{
 	{"GET /", ""},
@@ -97,8 +97,8 @@ const closedScript = `
 function GET() state.set("key", "private") files.put("note", "private") log.info("private") return "private" end
 `
 
-// TestDoor requests every operation as a visitor: public objects respond, and nothing else does.
-func TestDoor(t *testing.T) {
+// TestPublicListener requests every operation as a visitor: public objects respond, and nothing else does.
+func TestPublicListener(t *testing.T) {
 	checkOperations(t)
 	checkVisitors(t, func(s *stationtest.Station) { visit(t, stationtest.NewClient(t), s.PublicURL) })
 }
