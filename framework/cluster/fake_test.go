@@ -142,14 +142,14 @@ func (f *fake) Status(context.Context) (cluster.Status, error) {
 	defer f.ballot.mu.Unlock()
 	me := f.voterID()
 	_, isMember := f.ballot.voterIDs[me]
-	s := cluster.Status{Stored: f.stored(), Leader: f.ballot.leader, Leads: f.ballot.leader == me, Follows: isMember && f.ballot.leader != "" && !f.ballot.deaf[me], Seats: maps.Clone(f.ballot.voterIDs)}
+	s := cluster.Status{Stored: f.stored(), Leader: f.ballot.leader, Leads: f.ballot.leader == me, Follows: isMember && f.ballot.leader != "" && !f.ballot.deaf[me], Members: maps.Clone(f.ballot.voterIDs)}
 	if !isMember {
 		s = cluster.Status{Stored: f.stored()}
 	}
 	return s, nil
 }
 
-func (f *fake) Seat(_ context.Context, s cluster.Seat) error {
+func (f *fake) SetMember(_ context.Context, s cluster.Member) error {
 	f.ballot.mu.Lock()
 	defer f.ballot.mu.Unlock()
 	if f.ballot.leader != f.voterID() {

@@ -14,7 +14,7 @@ func (n *Node) Members() (c Info) {
 	status, homes, taking, others := n.status(n.ctx), n.Registry.HomeCounts(), n.Registry.PendingTakeovers(), *n.peers.Load()
 	lags := map[id.Station]time.Duration{}
 	for _, s := range n.Registry.Stations() {
-		m := Member{Station: s.ID, Address: s.Address, Voter: status.Seats[s.VoterID], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
+		m := Member{Station: s.ID, Address: s.Address, Voter: status.Members[s.VoterID], Drained: s.Drained, Homes: homes[s.ID], Taking: taking[s.ID]}
 		var r Report
 		switch o := others[s.ID]; {
 		case s.ID == n.me.Station:

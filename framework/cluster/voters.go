@@ -26,9 +26,9 @@ func (n *Node) reconcileVoters(ctx context.Context) error {
 	}
 	stations := n.Registry.Stations()
 	for _, s := range stations {
-		if _, seated := status.Seats[s.VoterID]; !seated {
+		if _, isMember := status.Members[s.VoterID]; !isMember {
 			n.log.Info("a station takes part in the cluster", "station", s.ID, "at", s.Address)
-			if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID}); err != nil {
+			if err := n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID}); err != nil {
 				return err
 			}
 		}
@@ -46,7 +46,7 @@ func (n *Node) reconcileVoters(ctx context.Context) error {
 func (n *Node) removeStaleVoters(ctx context.Context, status cluster.Status) error {
 	unused := func() (seats []string) {
 		stations := n.Registry.Stations()
-		for voterID := range status.Seats {
+		for voterID := range status.Members {
 			if voterID != n.me.VoterID && !slices.ContainsFunc(stations, func(s registry.Station) bool { return s.VoterID == voterID }) {
 				seats = append(seats, voterID)
 			}
@@ -60,7 +60,7 @@ func (n *Node) removeStaleVoters(ctx context.Context, status cluster.Status) err
 		return err
 	}
 	for _, voterID := range unused() {
-		if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: voterID, Remove: true}); err != nil {
+		if err := n.opts.Plugin.SetMember(ctx, cluster.Member{ID: voterID, Remove: true}); err != nil {
 			return err
 		}
 	}
@@ -72,7 +72,7 @@ func (n *Node) removeStaleVoters(ctx context.Context, status cluster.Status) err
 func (n *Node) assignVotes(ctx context.Context, status cluster.Status, stations []registry.Station) error {
 	var voters, others []registry.Station
 	for _, s := range stations {
-		if status.Seats[s.VoterID] {
+		if status.Members[s.VoterID] {
 			voters = append(voters, s)
 		} else if s.VoterID != n.me.VoterID {
 			others = append(others, s)
@@ -88,7 +88,7 @@ func (n *Node) assignVotes(ctx context.Context, status cluster.Status, stations 
 	if len(others) >= missing {
 		for _, s := range others[:missing] {
 			n.log.Info("a station became a voter", "station", s.ID)
-			if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID, Votes: true}); err != nil {
+			if err := n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID, Votes: true}); err != nil {
 				return err
 			}
 		}
@@ -97,7 +97,7 @@ func (n *Node) assignVotes(ctx context.Context, status cluster.Status, stations 
 	for _, s := range voters {
 		if s.VoterID != n.me.VoterID {
 			n.log.Info("a station is no longer a voter, because there is no third voter", "station", s.ID)
-			return n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID})
+			return n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID})
 		}
 	}
 	return nil
@@ -159,13 +159,13 @@ func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}
 		return struct{}{}, nil
 	}
 	s, _ := n.Registry.Station(to)
-	if !status.Seats[s.VoterID] {
+	if !status.Members[s.VoterID] {
 		if !n.follows(ctx, to) {
 			return struct{}{}, errs.New(errs.Unavailable, "", "The station %q does not follow the leader yet; try again.", to)
 		}
-		if err := n.opts.Plugin.Seat(ctx, cluster.Seat{ID: s.VoterID, Votes: true}); err != nil {
+		if err := n.opts.Plugin.SetMember(ctx, cluster.Member{ID: s.VoterID, Votes: true}); err != nil {
 			return struct{}{}, err
 		}
 	}
-	return struct{}{}, n.opts.Plugin.Seat(ctx, cluster.Seat{ID: n.me.VoterID, Remove: true})
+	return struct{}{}, n.opts.Plugin.SetMember(ctx, cluster.Member{ID: n.me.VoterID, Remove: true})
 }

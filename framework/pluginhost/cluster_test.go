@@ -56,7 +56,7 @@ func TestClusterOutlivesItsProcesses(t *testing.T) {
 		}
 	}
 	change(t, a, "0")
-	if err := a.Seat(t.Context(), cluster.Seat{ID: "b"}); err != nil {
+	if err := a.SetMember(t.Context(), cluster.Member{ID: "b"}); err != nil {
 		t.Fatal(err)
 	}
 	for i, killed := range []*pluginhost.Supervisor{ofB, ofA} {
@@ -78,6 +78,6 @@ func TestClusterOutlivesItsProcesses(t *testing.T) {
 	until(t, "both follow", func() bool {
 		one, err := a.Status(t.Context())
 		other, err2 := b.Status(t.Context())
-		return err == nil && err2 == nil && one.Leads && other.Follows && other.Leader == "a" && len(other.Seats) == 2
+		return err == nil && err2 == nil && one.Leads && other.Follows && other.Leader == "a" && len(other.Members) == 2
 	})
 }

@@ -19,7 +19,7 @@ const (
 	leaseTimeout = 500 * time.Millisecond
 	// Followers learn after up to twice as long that a change is decided, if no other follows.
 	commitTimeout = 100 * time.Millisecond
-	// How long a change or a seat waits for those before it.
+	// How long a change to the store or the membership waits for earlier ones.
 	queueTimeout = 5 * time.Second
 )
 
@@ -30,7 +30,7 @@ type store interface {
 	raft.SnapshotStore
 }
 
-// node is this station's part in the votes.
+// node is this station's Raft node.
 type node struct {
 	raft      *raft.Raft
 	transport *transport
@@ -103,7 +103,7 @@ func (n *node) change(c cluster.Change) (cluster.Changed, error) {
 	return out.changed, out.err
 }
 
-func (n *node) seat(s cluster.Seat) error {
+func (n *node) setMember(s cluster.Member) error {
 	id, at := raft.ServerID(s.ID), raft.ServerAddress(s.ID)
 	var f raft.IndexFuture
 	switch {
@@ -111,13 +111,13 @@ func (n *node) seat(s cluster.Seat) error {
 		f = n.raft.RemoveServer(id, 0, queueTimeout)
 	case s.Votes:
 		f = n.raft.AddVoter(id, at, 0, queueTimeout)
-	case n.status().Seats[s.ID]:
+	case n.status().Members[s.ID]:
 		f = n.raft.DemoteVoter(id, 0, queueTimeout)
 	default:
 		f = n.raft.AddNonvoter(id, at, 0, queueTimeout)
 	}
 	if err := f.Error(); err != nil {
-		return undecided("cluster.Seat", err)
+		return undecided("cluster.SetMember", err)
 	}
 	return nil
 }
@@ -133,11 +133,11 @@ func undecided(op string, err error) error {
 
 func (n *node) status() cluster.Status {
 	_, leader := n.raft.LeaderWithID()
-	s := cluster.Status{Leader: string(leader), Leads: n.leads(), Seats: map[string]bool{}}
+	s := cluster.Status{Leader: string(leader), Leads: n.leads(), Members: map[string]bool{}}
 	applied := n.raft.AppliedIndex()
 	s.Follows = s.Leads || leader != "" && time.Since(n.raft.LastContact()) < time.Second && applied > 0 && applied >= n.raft.CommitIndex()
 	for _, server := range n.raft.GetConfiguration().Configuration().Servers {
-		s.Seats[string(server.ID)] = server.Suffrage == raft.Voter
+		s.Members[string(server.ID)] = server.Suffrage == raft.Voter
 	}
 	s.Stored = stored(n.raft.Stats())
 	return s

@@ -122,13 +122,13 @@ func (r *Raft) Status(context.Context) (cluster.Status, error) {
 	return n.status(), nil
 }
 
-// Seat implements cluster.Voters.
-func (r *Raft) Seat(_ context.Context, s cluster.Seat) error {
+// SetMember implements cluster.Voters.
+func (r *Raft) SetMember(_ context.Context, s cluster.Member) error {
 	n, err := r.opened()
 	if err != nil {
 		return err
 	}
-	return n.seat(s)
+	return n.setMember(s)
 }
 
 // Metrics implements plugin.Plugin.

@@ -82,28 +82,28 @@ func TestRecover(t *testing.T) {
 		s.start(cluster.Open{ID: "c", Recover: true})
 		s.put(2)
 		s.knows("c", 2)
-		if st := s.status("c"); len(st.Seats) != 1 || !st.Seats["c"] {
-			t.Errorf("after the recovery there are %v", st.Seats)
+		if st := s.status("c"); len(st.Members) != 1 || !st.Members["c"] {
+			t.Errorf("after the recovery there are %v", st.Members)
 		}
 	})
 }
 
-func TestSeats(t *testing.T) {
+func TestMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newThree(t)
-		seat := func(seat cluster.Seat) {
+		setMember := func(member cluster.Member) {
 			t.Helper()
-			if err := s.at("a").Seat(t.Context(), seat); err != nil {
+			if err := s.at("a").SetMember(t.Context(), member); err != nil {
 				t.Fatal(err)
 			}
 		}
-		seat(cluster.Seat{ID: "b"})
-		seat(cluster.Seat{ID: "c", Remove: true})
-		if st := s.status("a"); len(st.Seats) != 2 || !st.Seats["a"] || st.Seats["b"] {
-			t.Errorf("the seats are %v", st.Seats)
+		setMember(cluster.Member{ID: "b"})
+		setMember(cluster.Member{ID: "c", Remove: true})
+		if st := s.status("a"); len(st.Members) != 2 || !st.Members["a"] || st.Members["b"] {
+			t.Errorf("the members are %v", st.Members)
 		}
-		if err := s.at("b").Seat(t.Context(), cluster.Seat{ID: "c"}); errs.From(err).Code != cluster.NotLeader {
-			t.Errorf("a seat on a follower gives %v", err)
+		if err := s.at("b").SetMember(t.Context(), cluster.Member{ID: "c"}); errs.From(err).Code != cluster.NotLeader {
+			t.Errorf("SetMember on a follower returns %v", err)
 		}
 	})
 }

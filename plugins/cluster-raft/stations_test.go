@@ -56,7 +56,7 @@ func newThree(t *testing.T) *stations {
 	for _, id := range []string{"b", "c"} {
 		s.start(cluster.Open{ID: id})
 		for _, votes := range []bool{false, true} {
-			if err := a.Seat(t.Context(), cluster.Seat{ID: id, Votes: votes}); err != nil {
+			if err := a.SetMember(t.Context(), cluster.Member{ID: id, Votes: votes}); err != nil {
 				t.Fatal(err)
 			}
 			s.until(time.Second, id+" follows", func() bool { return s.status(id).Follows })

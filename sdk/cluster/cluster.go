@@ -65,21 +65,21 @@ type Item struct {
 // Voters is what a Cluster implements too if the stations decide by votes, as raft does. The
 // kernel connects them with each other. A plugin that asks a service such as etcd needs none of it.
 type Voters interface {
-	// Open takes part in the votes. The kernel calls it once, after Configure. Before Open,
+	// Open starts Raft. The kernel calls it once, after Configure. Before Open,
 	// Change gives errs.Unavailable.
 	Open(ctx context.Context, o Open) error
 
-	// Status says how the votes stand. It answers within milliseconds.
+	// Status reports the state of Raft. It returns within milliseconds.
 	Status(ctx context.Context) (Status, error)
 
-	// Seat lets a station take part, or no longer. Only the leader can. Errors: errs.Unavailable.
-	Seat(ctx context.Context, s Seat) error
+	// SetMember adds, changes or removes a member. It works only on the leader. Errors: errs.Unavailable.
+	SetMember(ctx context.Context, s Member) error
 }
 
 // Open says as whom a station takes part.
 type Open struct {
 	ID      string // that no station has had with another folder: who lost its folder must not vote twice
-	Found   bool   // this station is the first; without it an empty folder waits until a leader gives it a seat
+	Found   bool   // this station is the first; otherwise an empty folder waits until the leader adds it
 	Recover bool   // this station goes on alone with what its folder has: the others are lost
 	Network Network
 }
@@ -90,17 +90,17 @@ type Network interface {
 	Dial(ctx context.Context, to string) (net.Conn, error)
 }
 
-// Status is how the votes stand, as far as a station knows.
+// Status is the state of Raft as one station sees it.
 type Status struct {
 	Leader  string          `json:"leader"`  // empty if there is none
 	Leads   bool            `json:"leads"`   // this station is the leader
 	Follows bool            `json:"follows"` // it leads, or has heard the leader within the last second and has caught up
-	Seats   map[string]bool `json:"seats"`   // all who take part, and whether they vote
+	Members map[string]bool `json:"members"` // by voter ID; true for voters
 	Stored  Stored          `json:"stored"`  // what this station has on disk
 }
 
-// Stored says how far the votes have got that a station has on disk. It never goes back, unless the disk forgets or
-// somebody restores an older folder: so the others notice that.
+// Stored identifies the end of a station's Raft log on disk. It only goes back if the disk loses writes or an operator
+// restores an older folder, which lets the peers detect that.
 type Stored struct {
 	Term      uint64 `json:"term"`       // of the newest election in which it may have voted
 	EntryTerm uint64 `json:"entry_term"` // of the last entry
@@ -112,8 +112,8 @@ func (s Stored) Lacks(before Stored) bool {
 	return s.Term < before.Term || cmp.Or(cmp.Compare(s.EntryTerm, before.EntryTerm), cmp.Compare(s.Entry, before.Entry)) < 0
 }
 
-// Seat is a station's part in the votes.
-type Seat struct {
+// Member describes a station's membership in Raft.
+type Member struct {
 	ID     string
 	Votes  bool
 	Remove bool // it takes part no longer

@@ -88,8 +88,8 @@ func (c *Calls) Status(ctx context.Context) (cluster.Status, error) {
 	return pluginrpc.Ask[cluster.Status](ctx, c.conn(), service, "Status", pluginrpc.Nothing(false))
 }
 
-// Seat implements cluster.Voters.
-func (c *Calls) Seat(ctx context.Context, s cluster.Seat) error {
-	_, err := pluginrpc.Ask[pluginrpc.Nothing](ctx, c.conn(), service, "Seat", s)
+// SetMember implements cluster.Voters.
+func (c *Calls) SetMember(ctx context.Context, s cluster.Member) error {
+	_, err := pluginrpc.Ask[pluginrpc.Nothing](ctx, c.conn(), service, "SetMember", s)
 	return err
 }

@@ -34,10 +34,10 @@ func (o *opened) Open(_ context.Context, open cluster.Open) error {
 }
 
 func (*opened) Status(context.Context) (cluster.Status, error) {
-	return cluster.Status{Leader: "a", Seats: map[string]bool{"a": true, "b": false}}, nil
+	return cluster.Status{Leader: "a", Members: map[string]bool{"a": true, "b": false}}, nil
 }
 
-func (*opened) Seat(_ context.Context, s cluster.Seat) error {
+func (*opened) SetMember(_ context.Context, s cluster.Member) error {
 	return errs.New(errs.Unavailable, cluster.NotLeader, "%+v", s)
 }
 
@@ -89,8 +89,8 @@ func TestNetwork(t *testing.T) {
 }
 
 func TestErrorsKeepTheirCode(t *testing.T) {
-	err := connect(t, &opened{}).Seat(t.Context(), cluster.Seat{ID: "a"})
+	err := connect(t, &opened{}).SetMember(t.Context(), cluster.Member{ID: "a"})
 	if e := errs.From(err); !errs.Is(err, errs.Unavailable) || e.Code != cluster.NotLeader {
-		t.Errorf("Seat gives %v", err)
+		t.Errorf("SetMember gives %v", err)
 	}
 }

@@ -65,8 +65,8 @@ var service = pluginrpc.Service(
 	pluginrpc.Handle("Status", func(s votingStore, ctx context.Context, _ pluginrpc.Nothing) (cluster.Status, error) {
 		return s.Status(ctx)
 	}),
-	pluginrpc.Handle("Seat", func(s votingStore, ctx context.Context, seat cluster.Seat) (pluginrpc.Nothing, error) {
-		return false, s.Seat(ctx, seat)
+	pluginrpc.Handle("SetMember", func(s votingStore, ctx context.Context, member cluster.Member) (pluginrpc.Nothing, error) {
+		return false, s.SetMember(ctx, member)
 	}),
 )
 
