@@ -21,7 +21,7 @@ func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (fiel
 	if len(m.Routes) > 0 {
 		routes = m.Routes
 	}
-	if t := m.Trouble; t != nil {
+	if t := m.SourceError; t != nil {
 		trouble = fields{
 			"kind", t.Kind, "timestamp", t.Time, "hash", some(t.Hash), "file", some(t.File), "line", some(t.Line),
 			"message", t.Message, "serving_version", t.Serving,

@@ -133,7 +133,7 @@ func (h *Host) pick(q *observe.ChangesQuery, all []changefeed.Change) (c observe
 
 // changed gives an object as it is now; is is false for a module.
 func (h *Host) changed(object id.Object) (o observe.ChangedObject, is bool) {
-	s, err := h.Sources.Look(object)
+	s, err := h.Sources.Lookup(object)
 	if err != nil {
 		return observe.ChangedObject{Source: model.Source{Object: object}, Gone: true}, true
 	}

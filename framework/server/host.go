@@ -49,7 +49,7 @@ type Host struct {
 
 	plugins    Plugins
 	machine    *health.Machine
-	processors *health.Processors
+	processors *procTuner
 	alerts     *alert.Alerts // nil if nobody wants any
 	monitor    *observe.Monitor
 	budget     *luahost.Budget

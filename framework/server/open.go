@@ -47,13 +47,13 @@ const settleTime = 10 * time.Second
 // Station, Version, Log and Settings count. ctx ends the watch of the scripts folder. The caller closes the Host.
 func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store, plugins Plugins) (*Host, error) {
 	var boot storage.Boot
-	if err := sources.Persist(ctx, func() (err error) { boot, err = store.Boot(ctx); return err }); err != nil {
+	if err := sources.Retry(ctx, func() (err error) { boot, err = store.Boot(ctx); return err }); err != nil {
 		return nil, err
 	}
 	h := &Host{
 		station: c.Station, Version: c.Version, Store: store, log: c.Log,
 		member: c.member, data: c.Data,
-		plugins: plugins, machine: health.NewMachine(plugins.Plugins), processors: health.NewProcessors(),
+		plugins: plugins, machine: health.NewMachine(plugins.Plugins), processors: newProcTuner(),
 		budget: luahost.NewBudget(luahost.DefaultBudget), started: time.Now(), scheduler: scheduler.New(), endJobs: func() {},
 	}
 	h.monitor = observe.NewMonitor(func(object id.Object) string { return h.Sources.PathOf(object) })
@@ -75,7 +75,7 @@ func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store,
 	}
 	h.Kernel = kernel.New(o)
 	h.budget.OnFull(h.Kernel.Shed)
-	p := sources.Options{Dispatch: h.Kernel, Store: store, Log: c.Log, Limits: luahost.DefaultLimits(), Settings: c.Settings, Folder: scripts, Changes: h.changes}
+	p := sources.Options{Kernel: h.Kernel, Store: store, Log: c.Log, Limits: luahost.DefaultLimits(), Settings: c.Settings, Folder: scripts, Changes: h.changes}
 	p.RecordedCall = h.RecordedCall
 	p.Limits.Budget = h.budget
 	local := membership.Local{

@@ -150,7 +150,7 @@ func (h *Host) jobReasons(ctx context.Context) (all []health.Reason) {
 
 // scriptReasons names objects and modules that do not run what their files hold.
 func (h *Host) scriptReasons() (all []health.Reason) {
-	for object, t := range h.Sources.Troubles() {
+	for object, t := range h.Sources.SourceErrors() {
 		r := health.Reason{Kind: health.ReasonScript, Grade: health.Warning, Object: object, Since: t.Time}
 		serves := fmt.Sprintf("version %d goes on", t.Serving)
 		if t.Serving == 0 {
@@ -173,7 +173,7 @@ func (h *Host) watch(ctx context.Context, alerts []string) (end func()) {
 	tasks.Go(func() { h.machine.Watch(ctx) })
 	if len(alerts) > 0 && !h.outgoing.Off {
 		h.alerts = alert.New(alert.Options{
-			Station: h.station, To: alerts, Outgoing: h.outgoing.Settings, File: filepath.Join(h.data, "alerts"), Look: h.look, Log: h.log,
+			Station: h.station, To: alerts, Outgoing: h.outgoing.Settings, File: filepath.Join(h.data, "alerts"), Summarize: h.look, Log: h.log,
 		})
 		tasks.Go(func() { h.alerts.Run(ctx) })
 	}

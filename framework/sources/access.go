@@ -124,7 +124,7 @@ func (o *Manager) CheckHandler(ctx context.Context, object id.Object, method, ro
 	}
 	d, err := o.Declared(ctx, s.Script)
 	if err == nil && d.Routes == nil { // the script did not load
-		waited := o.Dispatch.Occupy(ctx, func(pass func()) {
+		waited := o.Kernel.Occupy(ctx, func(pass func()) {
 			var vm *luahost.VM
 			if vm, err = s.Script.Load(pass); err == nil {
 				vm.Close()

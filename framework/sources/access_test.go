@@ -31,7 +31,7 @@ func TestAccessWithoutMeaning(t *testing.T) {
 	}
 	b.save("a.lua", wrong)
 	b.rest()
-	if got := b.troubleOf("a"); got.Kind != Refused || got.File != "a.lua" || got.Line != 2 || got.Serving != 1 {
+	if got := b.storedError("a"); got.Kind != Refused || got.File != "a.lua" || got.Line != 2 || got.Serving != 1 {
 		t.Errorf("the file is saved: %+v", got)
 	}
 	b.expect("a", "one")
@@ -48,7 +48,7 @@ func TestAccessWithoutMeaning(t *testing.T) {
 func TestAccessOfOlderVersions(t *testing.T) {
 	old := "object = { access = 'staff only' }\n" + returns("old")
 	b := newBench(t)
-	err := b.Dispatch.Publish(t.Context(), kernel.Publication{
+	err := b.Kernel.Publish(t.Context(), kernel.Publication{
 		Object: "a", FromFile: true, Program: b.script("a.lua", []byte(old)),
 		Version: storage.Version{Number: 1, Time: time.Now().UTC(), Author: "station", Hash: storage.Hash([]byte(old)), Text: []byte(old)},
 	})

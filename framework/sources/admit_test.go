@@ -65,7 +65,7 @@ func TestPublicObjectCallsOthers(t *testing.T) {
 		t.Errorf("the other object is public: %v", err)
 	}
 	b.must(h.Admit(t.Context(), visitor, "a", "GET", "/"))
-	r, err := h.Dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Caller: visitor, IP: netip.MustParseAddr("192.0.2.1"), Header: []model.Field{{Name: "Cookie", Value: "a=1"}}})
+	r, err := h.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", Caller: visitor, IP: netip.MustParseAddr("192.0.2.1"), Header: []model.Field{{Name: "Cookie", Value: "a=1"}}})
 	if err != nil || string(r.Body) != `["inside","nil","nil"]` {
 		t.Errorf("got %s, %v", r.Body, err)
 	}
@@ -91,10 +91,10 @@ func TestAdmitKnowsTheRoute(t *testing.T) {
 				for _, method := range []string{"GET", "HEAD", "POST", "PUT", "OPTIONS"} {
 					err := b.Admit(t.Context(), id.Caller{}, "a", method, path)
 					call := model.Call{Object: "a", Method: method, Route: path}
-					r, failed := b.Dispatch.Invoke(t.Context(), call)
+					r, failed := b.Kernel.Invoke(t.Context(), call)
 					for r.Status == http.StatusTemporaryRedirect { // runs nothing; what matters is where it leads
 						call.Route = r.Header[0].Value
-						r, failed = b.Dispatch.Invoke(t.Context(), call)
+						r, failed = b.Kernel.Invoke(t.Context(), call)
 					}
 					want := slices.Contains(public, string(r.Body)) || method == "OPTIONS" && some
 					if some = some || want; want {

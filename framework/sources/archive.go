@@ -36,11 +36,11 @@ type Exporter interface {
 
 // checkStored returns errs.NotFound if an object has nothing to export. An object whose script was removed still has its data.
 func (o *Manager) checkStored(ctx context.Context, object id.Object) error {
-	_, missing := o.Look(object)
+	_, missing := o.Lookup(object)
 	if missing == nil || isModule(object) {
 		return missing
 	}
-	info, err := o.Dispatch.Info(ctx, object)
+	info, err := o.Kernel.Info(ctx, object)
 	if err == nil && info.Hash == "" {
 		err = missing
 	}
@@ -50,7 +50,7 @@ func (o *Manager) checkStored(ctx context.Context, object id.Object) error {
 // Export returns a consistent archive of an object: the modules that it uses, followed by the format of package archive. A read
 // error means that the archive is incomplete. ctx need not have a deadline. The caller closes the stream.
 func (o *Manager) Export(ctx context.Context, from Exporter, object id.Object) (io.ReadCloser, error) {
-	if s, err := o.Look(object); err == nil && s.Script == nil {
+	if s, err := o.Lookup(object); err == nil && s.Script == nil {
 		return nil, errs.New(errs.Conflict, "module_conflict", "%q is a module: take its file %s.", object, s.Path)
 	}
 	if err := o.checkStored(ctx, object); err != nil {
@@ -150,14 +150,14 @@ func (o *Manager) exportModules(ctx context.Context, object id.Object) ([]storag
 	return head.Uses, b.Bytes(), err
 }
 
-// carried is a module of an archive.
-type carried struct {
-	place
+// archivedModule is a module of an archive.
+type archivedModule struct {
+	location
 	text []byte
 }
 
 // readModules takes the modules off the front of an archive, and gives the rest of it.
-func readModules(r io.Reader) (modules []carried, rest io.Reader, err error) {
+func readModules(r io.Reader) (modules []archivedModule, rest io.Reader, err error) {
 	const block = 512 // bytes, of which a tar file consists
 	var taken bytes.Buffer
 	files := tar.NewReader(io.TeeReader(r, &taken))
@@ -173,7 +173,7 @@ func readModules(r io.Reader) (modules []carried, rest io.Reader, err error) {
 		switch {
 		case err != nil:
 			return nil, nil, err
-		case slices.ContainsFunc(modules, func(other carried) bool { return other.object == m.object }):
+		case slices.ContainsFunc(modules, func(other archivedModule) bool { return other.object == m.object }):
 			return nil, nil, badArchive("The archive has the module %s twice.", m.path)
 		case len(modules) == storage.MaxUses:
 			return nil, nil, badArchive("The archive has more than %d modules, which no object uses.", storage.MaxUses)
@@ -182,9 +182,9 @@ func readModules(r io.Reader) (modules []carried, rest io.Reader, err error) {
 	}
 }
 
-func readModule(h *tar.Header, r io.Reader) (m carried, err error) {
+func readModule(h *tar.Header, r io.Reader) (m archivedModule, err error) {
 	object, module, _ := scriptdir.Name(h.Name) // IsModule has its error
-	m.place = place{object, module, h.Name}
+	m.location = location{object, module, h.Name}
 	switch {
 	case h.Typeflag != tar.TypeReg || !scriptdir.IsModule(h.Name):
 		return m, badArchive("The archive has %q where a module would be: that is a file lib/NAME.lua.", textutil.Clip(h.Name, 64))
@@ -199,12 +199,12 @@ func readModule(h *tar.Header, r io.Reader) (m carried, err error) {
 
 // link gives a script the modules of this station, and of the archive those that the station lacks. It notes which of
 // these the script needs, and which others are not the same here. Errors: errs.Source.
-func (e *examiner) link(script *Script) error {
+func (e *validator) link(script *Script) error {
 	script.modules = maps.Clone(script.modules)
-	var lacking []carried
+	var lacking []archivedModule
 	var different []string
 	for _, m := range e.modules {
-		switch here, err := e.o.Look(m.object); {
+		switch here, err := e.o.Lookup(m.object); {
 		case err != nil:
 			if err := luahost.CheckText(m.path, m.text); err != nil {
 				return err
@@ -229,20 +229,20 @@ func (e *examiner) link(script *Script) error {
 		return &failed
 	}
 	e.linked = script.modules
-	e.lacking = slices.DeleteFunc(lacking, func(m carried) bool { return !slices.Contains(script.names, m.module) })
+	e.lacking = slices.DeleteFunc(lacking, func(m archivedModule) bool { return !slices.Contains(script.names, m.module) })
 	e.different = different
 	return err
 }
 
 // addModules saves the modules that an import brings, all before anybody else changes a source.
-func (o *Manager) addModules(ctx context.Context, e *examiner) error {
+func (o *Manager) addModules(ctx context.Context, e *validator) error {
 	if len(e.lacking) == 0 {
 		return nil
 	}
 	o.linking.Lock()
 	defer o.linking.Unlock()
 	for _, m := range e.lacking {
-		if _, err := o.Look(m.object); err == nil { // somebody has just saved one
+		if _, err := o.Lookup(m.object); err == nil { // somebody has just saved one
 			continue
 		}
 		e.added = append(e.added, m)
@@ -251,7 +251,7 @@ func (o *Manager) addModules(ctx context.Context, e *examiner) error {
 			p := o.script(m.path, luahost.Naming(m.module))
 			p.modules = e.linked // others of the archive, which may not be saved yet
 			v := storage.Version{Author: "station", Message: "Imported with " + string(e.object), Hash: storage.Hash(m.text), Text: m.text}
-			_, err = o.install(ctx, m.place, m.edit(info.Head, v), p, false)
+			_, err = o.install(ctx, m.location, m.edit(info.Head, v), p, false)
 		}
 		if err != nil {
 			return errs.Wrap(errs.Unavailable, "publish.Import", err, "Nothing was imported, since the module %s could not be saved: %s", m.path, errs.From(err).Text())
@@ -262,18 +262,18 @@ func (o *Manager) addModules(ctx context.Context, e *examiner) error {
 }
 
 // removeModules removes what addModules has saved for an import that failed then.
-func (o *Manager) removeModules(ctx context.Context, added []carried) {
+func (o *Manager) removeModules(ctx context.Context, added []archivedModule) {
 	for _, m := range added {
-		if _, err := o.Look(m.object); err != nil {
+		if _, err := o.Lookup(m.object); err != nil {
 			continue
 		}
-		if err := o.deleteModule(ctx, m.place, storage.Hash(m.text)); err != nil {
+		if err := o.deleteModule(ctx, m.location, storage.Hash(m.text)); err != nil {
 			o.Log.Error("a module stays of an import that failed", "path", m.path, "error", err)
 		}
 	}
 }
 
-func pathsOf(modules []carried) (paths []string) {
+func pathsOf(modules []archivedModule) (paths []string) {
 	for _, m := range modules {
 		paths = append(paths, m.path)
 	}

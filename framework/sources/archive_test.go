@@ -40,7 +40,7 @@ func greeter(t *testing.T) *bench {
 	for i := 4; i < len(greeting); i += 2 {
 		b.save(greeting[i], greeting[i+1])
 	}
-	b.until("words is a module", func() bool { _, err := b.Look("lib_util_words"); return err == nil })
+	b.until("words is a module", func() bool { _, err := b.Lookup("lib_util_words"); return err == nil })
 	b.save("lib/text.lua", greeting[3])
 	b.save("greet.lua", greeting[1])
 	b.expect("greet", "Hello you!")
@@ -65,7 +65,7 @@ func TestImportBringsModules(t *testing.T) {
 		if got := b.file("lib/util/words.lua"); got != greeting[5] {
 			t.Errorf("the file of a module holds %q", got)
 		}
-		if _, err := b.Look("lib_other"); err == nil {
+		if _, err := b.Lookup("lib_other"); err == nil {
 			t.Error("a module was imported that the object does not need")
 		}
 		b.restart()
@@ -90,7 +90,7 @@ func TestExportHasTheModulesInUse(t *testing.T) {
 	other.must(err)
 	other.expect("changed", "2")
 	b.must(os.Remove(b.path("lib/m.lua")))
-	b.until("the module is removed", func() bool { _, err := b.Look("lib_m"); return err != nil })
+	b.until("the module is removed", func() bool { _, err := b.Lookup("lib_m"); return err != nil })
 	last := newBench(t)
 	_, err = last.importAs("removed", b.export("a"))
 	last.must(err)
@@ -142,7 +142,7 @@ func TestFailedImportLeavesNoModules(t *testing.T) {
 	none := func(after string) {
 		t.Helper()
 		for _, module := range []id.Object{"lib_text", "lib_util_words", "lib_util_mark"} {
-			if s, err := b.Look(module); err == nil {
+			if s, err := b.Lookup(module); err == nil {
 				t.Errorf("%s leaves the module %s", after, s.Path)
 			}
 		}

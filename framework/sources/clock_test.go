@@ -22,7 +22,7 @@ func TestClockThatWasAhead(t *testing.T) {
 	const year = 365 * 24 * time.Hour
 	call := func(b *bench, method string) {
 		t.Helper()
-		_, err := b.Dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: method, RequestID: "r"})
+		_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: method, RequestID: "r"})
 		b.must(err)
 	}
 	from := newBench(t, "a.lua", keeping, "late.lua", keeping)
@@ -51,7 +51,7 @@ func TestClockThatWasAhead(t *testing.T) {
 	for _, b := range []*bench{from, to} { // what is new has the right time
 		b.save("new.lua", keeping)
 		b.expect("new", "nil")
-		_, err := b.Dispatch.Invoke(t.Context(), model.Call{Object: "new", Method: "POST", RequestID: "r"})
+		_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "new", Method: "POST", RequestID: "r"})
 		b.must(err)
 		seen := stamps{unpack: unpack{map[string][]string{}}}
 		b.must(archive.Read(bytes.NewReader(b.export("new")), &seen))

@@ -34,9 +34,9 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 	if err := o.Registry.PersistHome(s.Object); err != nil {
 		return err
 	}
-	info, err := o.Dispatch.Info(ctx, s.Object)
+	info, err := o.Kernel.Info(ctx, s.Object)
 	for n := kernel.LifeOf(info.Incarnation); err == nil && n < s.Incarnation; n++ {
-		err = o.Dispatch.Delete(ctx, s.Object)
+		err = o.Kernel.Delete(ctx, s.Object)
 	}
 	if err != nil {
 		return err
@@ -49,7 +49,7 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 			if v.Number != head+1 && head > 0 && !late { // those before the present life are gone
 				break
 			}
-			if err := o.Dispatch.Publish(ctx, kernel.Publication{Object: s.Object, Version: v}); err != nil {
+			if err := o.Kernel.Publish(ctx, kernel.Publication{Object: s.Object, Version: v}); err != nil {
 				return err
 			}
 			head = v.Number
@@ -94,7 +94,7 @@ func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, 
 // AwaitVersion waits until this station runs a version of an object, or a later one; 0 if the object is deleted.
 func (o *Manager) AwaitVersion(ctx context.Context, object id.Object, version uint64) {
 	for {
-		s, err := o.Look(object)
+		s, err := o.Lookup(object)
 		if version == 0 && err != nil || version > 0 && err == nil && s.Version >= version || !sleep(ctx, followPause) {
 			return
 		}
@@ -117,7 +117,7 @@ func (o *Manager) follow(ctx context.Context) {
 		var mu sync.Mutex
 		for _, modules := range []bool{true, false} { // no object is live without them
 			some := slices.DeleteFunc(slices.Collect(maps.Values(open)), func(s registry.Source) bool { return isModule(s.Object) != modules })
-			_ = together(ctx, some, func(ctx context.Context, s registry.Source) error { // the error is that of ctx
+			_ = forEachParallel(ctx, some, func(ctx context.Context, s registry.Source) error { // the error is that of ctx
 				if err := o.followOne(ctx, s); err != nil {
 					o.Log.Warn("the newest source of an object is not live here yet", "object", s.Object, "version", s.Version.Number, "error", err)
 					return nil
@@ -133,21 +133,21 @@ func (o *Manager) follow(ctx context.Context) {
 
 // followOne brings one object or module in line with its newest source.
 func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
-	at := placeOf(s.Object, s.Path)
-	if served, err := o.Look(s.Object); err == nil {
+	at := locationOf(s.Object, s.Path)
+	if served, err := o.Lookup(s.Object); err == nil {
 		if !s.Deleted && !s.Removed && served.Version == s.Version.Number && served.Hash == s.Version.Hash {
 			return nil
 		}
-		at = placeOf(s.Object, served.Path)
+		at = locationOf(s.Object, served.Path)
 	}
 	defer o.lock(at)()
-	if err := o.free(s.Object); err != nil {
+	if err := o.checkNotImporting(s.Object); err != nil {
 		return err
 	}
 	if now, _ := o.Registry.Source(s.Object); now.Incarnation != s.Incarnation || now.Version.Number != s.Version.Number || now.Removed != s.Removed {
 		return nil // a newer one is on its way
 	}
-	info, err := o.Dispatch.Info(ctx, s.Object)
+	info, err := o.Kernel.Info(ctx, s.Object)
 	switch {
 	case err != nil:
 		return err
@@ -157,20 +157,20 @@ func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 		if err := o.removeStored(ctx, at); err != nil {
 			return err
 		}
-		return o.end(ctx, at)
+		return o.storeDeletion(ctx, at)
 	case s.Deleted, info.Head > s.Version.Number: // this station has just published a newer one
 		return nil
 	}
 	sameText := info.Working > 0 && info.Working == info.Head && info.Hash == s.Version.Hash && o.Folder.Has(at.path) // only its modules have changed
-	return o.enact(ctx, at, s, nil, sameText)
+	return o.applySource(ctx, at, s, nil, sameText)
 }
 
 // followRemoval takes an object or module out of service whose script somebody has removed.
-func (o *Manager) followRemoval(ctx context.Context, at place, s registry.Source) error {
+func (o *Manager) followRemoval(ctx context.Context, at location, s registry.Source) error {
 	if err := o.catchUp(ctx, s); err != nil {
 		return err
 	}
-	if err := o.Dispatch.Publish(ctx, kernel.Publication{Object: at.object, Version: storage.Version(s.Version)}); err != nil {
+	if err := o.Kernel.Publish(ctx, kernel.Publication{Object: at.object, Version: storage.Version(s.Version)}); err != nil {
 		return err
 	}
 	if err := o.removeStored(ctx, at); err != nil {
@@ -182,7 +182,7 @@ func (o *Manager) followRemoval(ctx context.Context, at place, s registry.Source
 
 // removeStored removes the file of an object that somebody has removed or deleted on another station. A text that is no
 // version of it stays: it is an edit that only this file has.
-func (o *Manager) removeStored(ctx context.Context, at place) error {
+func (o *Manager) removeStored(ctx context.Context, at location) error {
 	file, unread := o.Folder.Read(at.path)
 	if unread == nil {
 		number, err := o.numberOf(ctx, at.object, file.Hash)
@@ -190,7 +190,7 @@ func (o *Manager) removeStored(ctx context.Context, at place) error {
 			return err
 		}
 		if number == 0 {
-			o.leave(at, "somebody has removed it on another station, and it was edited here")
+			o.skipFile(at, "somebody has removed it on another station, and it was edited here")
 			return nil
 		}
 	}
@@ -204,12 +204,12 @@ func (o *Manager) adoptAll(ctx context.Context) {
 	modules := slices.DeleteFunc(slices.Clone(all), func(object id.Object) bool { return !isModule(object) })
 	objects := slices.DeleteFunc(all, isModule)
 	for _, object := range append(modules, objects...) { // no object is live without its modules
-		for s, err := o.Look(object); err == nil && s.Version > 0; s, err = o.Look(object) {
+		for s, err := o.Lookup(object); err == nil && s.Version > 0; s, err = o.Lookup(object) {
 			head, known := o.Registry.Source(object)
 			if known && s.Version <= head.Version.Number {
 				break
 			}
-			err := o.share(ctx, placeOf(object, s.Path))
+			err := o.registerObject(ctx, locationOf(object, s.Path))
 			if err == nil && head.Deleted { // it was imported after that, and is known now; or it is about to be deleted here
 				break
 			}
@@ -223,12 +223,12 @@ func (o *Manager) adoptAll(ctx context.Context) {
 	}
 }
 
-// share tells the cluster of an object that this station has, and that so has its home here.
-func (o *Manager) share(ctx context.Context, at place) error {
+// registerObject tells the cluster of an object that this station has, and that so has its home here.
+func (o *Manager) registerObject(ctx context.Context, at location) error {
 	if o.Registry == nil {
 		return nil
 	}
-	info, err := o.Dispatch.Info(ctx, at.object)
+	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
 		return err
 	}

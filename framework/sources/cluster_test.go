@@ -144,10 +144,10 @@ func TestResetCopy(t *testing.T) {
 	b.has("a")
 	reset := func() {
 		t.Helper()
-		_, err := b.Dispatch.Yield(t.Context(), "a")
+		_, err := b.Kernel.Yield(t.Context(), "a")
 		b.must(err)
-		b.must(b.Dispatch.Reset(t.Context(), "a"))
-		b.Dispatch.Open("a", 1)
+		b.must(b.Kernel.Reset(t.Context(), "a"))
+		b.Kernel.Open("a", 1)
 	}
 	reset()
 	b.expect("a", "two")
@@ -259,7 +259,7 @@ func TestNoLeader(t *testing.T) {
 		t.Errorf("a deletion without a leader: %v", err)
 	}
 	s[1].save("a.lua", returns("three"))
-	s[1].until("the edit is pending", func() bool { return s[1].troubleOf("a").Kind == Pending })
+	s[1].until("the edit is pending", func() bool { return s[1].storedError("a").Kind == Pending })
 	s[1].expect("a", "one")
 	s[1].end()
 	s[1].start()
@@ -430,7 +430,7 @@ func TestJoinWithScripts(t *testing.T) {
 	b := memberOf(t, shared, first.members, "a.lua", returns("mine"), "b.lua", returns("b"), "same.lua", returns("same"))
 	b.expect("a", "one")
 	b.expect("same", "same")
-	b.until("the file is in conflict", func() bool { return b.troubleOf("a").Kind == Conflict })
+	b.until("the file is in conflict", func() bool { return b.storedError("a").Kind == Conflict })
 	b.until("the other one is not published", func() bool { return strings.Contains(b.log.String(), "joined its cluster: save it again") })
 	if got := b.file("a.lua"); got != returns("mine") {
 		t.Errorf("the file holds %q", got)

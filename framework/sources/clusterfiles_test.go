@@ -70,7 +70,7 @@ func TestUndoBesideASave(t *testing.T) {
 	s[1].save("a.lua", returns("one"))
 	s[1].stop = s[1].Watch(t.Context())
 	all(s, "a", "three")
-	s[1].until("the file is in conflict", func() bool { return s[1].troubleOf("a").Kind == Conflict })
+	s[1].until("the file is in conflict", func() bool { return s[1].storedError("a").Kind == Conflict })
 	if got := s[1].file("a.lua"); got != returns("one") {
 		t.Errorf("the file holds %q", got)
 	}
@@ -85,7 +85,7 @@ func TestRemovedFiles(t *testing.T) {
 		b.has("lib_m", "old", "a")
 	}
 	s[1].rest()
-	s[1].must(s[1].Dispatch.SetState(t.Context(), model.StateChange{Object: "old", Key: "n", Value: []byte("1")}))
+	s[1].must(s[1].Kernel.SetState(t.Context(), model.StateChange{Object: "old", Key: "n", Value: []byte("1")}))
 	s[1].expect("old", "1")
 	s[1].must(os.Remove(s[1].path("lib/m.lua")))
 	s[1].must(os.Rename(s[1].path("old.lua"), s[1].path("new.lua")))

@@ -29,15 +29,15 @@ func (o *Manager) Delete(ctx context.Context, object id.Object, ifMatch string) 
 
 // deleteHere removes the script's file before the data. After a crash in between, storage shows whether to restore the file.
 func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch string) error {
-	if s, err := o.Look(object); err == nil && s.Script == nil {
-		return o.deleteModule(ctx, placeOf(object, s.Path), ifMatch)
+	if s, err := o.Lookup(object); err == nil && s.Script == nil {
+		return o.deleteModule(ctx, locationOf(object, s.Path), ifMatch)
 	}
-	defer o.lock(place{object: object})()
-	if err := o.free(object); err != nil {
+	defer o.lock(location{object: object})()
+	if err := o.checkNotImporting(object); err != nil {
 		return err
 	}
-	s, missing := o.Look(object)
-	info, err := o.Dispatch.Info(ctx, object)
+	s, missing := o.Lookup(object)
+	info, err := o.Kernel.Info(ctx, object)
 	switch {
 	case err != nil:
 		return err
@@ -46,25 +46,25 @@ func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch stri
 	case ifMatch != "" && ifMatch != info.Hash:
 		return otherVersion(object, info)
 	}
-	at := place{object: object, path: s.Path}
+	at := location{object: object, path: s.Path}
 	if missing != nil {
 		at.path = string(object) + ".lua"
 	}
 	if o.Registry == nil {
-		if err := o.foretell(ctx, at, info); err != nil {
+		if err := o.markDeleting(ctx, at, info); err != nil {
 			return err
 		}
 		if err := o.removeSeen(ctx, at, info); err != nil {
 			return err
 		}
-		return o.end(ctx, at)
+		return o.storeDeletion(ctx, at)
 	}
 	if err := o.Registry.Delete(ctx, object, info.Head); err != nil {
 		return err
 	}
 	err = o.removeSeen(ctx, at, info)
 	if err == nil {
-		err = o.end(ctx, at)
+		err = o.storeDeletion(ctx, at)
 	}
 	if err != nil {
 		return errs.Wrap(errs.Unknown, "publish", err, "The object is deleted in the cluster, but this station could not store that yet.")
@@ -77,10 +77,10 @@ func otherVersion(object id.Object, info storage.ObjectInfo) error {
 }
 
 // deleteModule removes a module and its file. Its versions stay: objects run with them.
-func (o *Manager) deleteModule(ctx context.Context, at place, ifMatch string) error {
+func (o *Manager) deleteModule(ctx context.Context, at location, ifMatch string) error {
 	defer o.lock(at)()
 	defer o.Folder.Again(at.path, 0) // then objects hear of it
-	info, err := o.Dispatch.Info(ctx, at.object)
+	info, err := o.Kernel.Info(ctx, at.object)
 	if err == nil && ifMatch != "" && ifMatch != info.Hash {
 		err = otherVersion(at.object, info)
 	}
@@ -98,7 +98,7 @@ func (o *Manager) deleteModule(ctx context.Context, at place, ifMatch string) er
 }
 
 // withdraw has the other stations of a cluster take an object or module out of service. All that is stored of it stays.
-func (o *Manager) withdraw(ctx context.Context, at place, info storage.ObjectInfo) error {
+func (o *Manager) withdraw(ctx context.Context, at location, info storage.ObjectInfo) error {
 	if o.Registry == nil || info.Hash == "" {
 		return nil
 	}
@@ -109,42 +109,42 @@ func (o *Manager) withdraw(ctx context.Context, at place, info storage.ObjectInf
 	return o.Registry.Remove(ctx, at.object, head)
 }
 
-// foretell makes a version of an object that its file does not hold. If the station is killed before the deletion is
+// markDeleting makes a version of an object that its file does not hold. If the station is killed before the deletion is
 // stored, or storage refuses that, the file is behind and comes back. In a cluster all missing files do.
-func (o *Manager) foretell(ctx context.Context, at place, info storage.ObjectInfo) error {
-	s, _ := o.Look(at.object) // storage may be down
+func (o *Manager) markDeleting(ctx context.Context, at location, info storage.ObjectInfo) error {
+	s, _ := o.Lookup(at.object) // storage may be down
 	if info.Hash == "" || info.Working != info.Head || s.Version != info.Head || s.Hash != info.Hash {
 		return nil // a version that does not serve brings no file back
 	}
 	e := at.edit(info.Head, storage.Version{Hash: info.Hash, Text: s.Text, Uses: s.uses})
 	e.Version.Number, e.Version.Author, e.Version.Message = info.Head+1, "station", "Before the deletion"
-	return o.Dispatch.Publish(ctx, kernel.Publication{Object: at.object, Version: e.Version})
+	return o.Kernel.Publish(ctx, kernel.Publication{Object: at.object, Version: e.Version})
 }
 
-// end ends the life of an object on this station, whose file is removed.
-func (o *Manager) end(ctx context.Context, at place) error {
+// storeDeletion ends the life of an object on this station, whose file is removed.
+func (o *Manager) storeDeletion(ctx context.Context, at location) error {
 	// The file comes back if the object stays, a text may have been saved meanwhile, or another script wait for the id.
 	defer o.Folder.Again(at.path, 0)
-	if err := o.Dispatch.Delete(ctx, at.object); err != nil {
+	if err := o.Kernel.Delete(ctx, at.object); err != nil {
 		return err
 	}
 	o.drop(at.object)
-	o.Dispatch.Drop(at.object)
-	o.untrouble(at)
+	o.Kernel.Drop(at.object)
+	o.clearError(at)
 	o.Log.Info("object was deleted", "object", at.object, "path", at.path)
 	return nil
 }
 
 // removeSeen removes the file of an object that is deleted here. A text that this station has not looked at yet stays: it
 // was saved meanwhile. info is how the object was before the deletion.
-func (o *Manager) removeSeen(ctx context.Context, at place, info storage.ObjectInfo) error {
-	held, err := o.held(ctx, info)
+func (o *Manager) removeSeen(ctx context.Context, at location, info storage.ObjectInfo) error {
+	held, err := o.workingHash(ctx, info)
 	if err != nil {
 		return err
 	}
 	file, unread := o.Folder.Read(at.path)
 	o.mu.RLock()
-	seen := []string{info.Hash, held, o.troubles[at.object].Hash, o.unsure[at.object]}
+	seen := []string{info.Hash, held, o.sourceErrors[at.object].Hash, o.unsure[at.object]}
 	o.mu.RUnlock()
 	if unread == nil && !slices.Contains(seen, file.Hash) {
 		return nil

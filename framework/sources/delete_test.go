@@ -108,10 +108,10 @@ func TestDelete(t *testing.T) {
 func TestDeleteWithTrouble(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"))
 	b.save("a.lua", broken)
-	b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == Refused })
+	b.until("the text is refused", func() bool { return b.storedError("a").Kind == Refused })
 	b.must(b.kill("a"))
 	b.gone("a")
-	if got := b.troubleOf("a"); got.Kind != "" {
+	if got := b.storedError("a"); got.Kind != "" {
 		t.Errorf("the trouble stays: %+v", got)
 	}
 
@@ -158,11 +158,11 @@ func (b *bench) dieDeleting(object id.Object, stored bool) {
 	b.t.Helper()
 	path := string(object) + ".lua"
 	b.stop() // who watches the files would bring this one back: a deletion has the lock meanwhile
-	at, info := place{object: object, path: path}, b.info(object)
-	b.must(b.foretell(b.t.Context(), at, info))
+	at, info := location{object: object, path: path}, b.info(object)
+	b.must(b.markDeleting(b.t.Context(), at, info))
 	b.must(b.removeSeen(b.t.Context(), at, info))
 	if stored {
-		b.must(b.Dispatch.Delete(b.t.Context(), object))
+		b.must(b.Kernel.Delete(b.t.Context(), object))
 	}
 	b.end()
 	if _, err := os.Stat(b.path(path)); !errors.Is(err, os.ErrNotExist) {
@@ -346,7 +346,7 @@ func TestRacingDeletions(t *testing.T) {
 			if err != nil || missing != nil {
 				return os.IsNotExist(err) && missing != nil
 			}
-			trouble := b.troubleOf("a")
+			trouble := b.storedError("a")
 			return string(text) == string(s.Text) ||
 				trouble.Kind == Conflict && trouble.Hash == storage.Hash(text) && strings.Contains(string(text), "save ")
 		})

@@ -14,7 +14,7 @@ import (
 // the newest version has unless others are sent. The version is the next one. Nothing is saved, served or watched. Errors are
 // those of Publish, errs.Source if the text would not be saved.
 func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
-	at, err := o.placeOf(ctx, p)
+	at, err := o.locate(ctx, p)
 	if err != nil {
 		return Served{}, err
 	}
@@ -25,7 +25,7 @@ func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 	if err != nil {
 		return Served{}, err
 	}
-	s, _ := o.Look(p.Object) // the zero value for one that does not exist yet
+	s, _ := o.Lookup(p.Object) // the zero value for one that does not exist yet
 	draft := at.served(s.Version+1, storage.Hash(source), source)
 	draft.Script = o.drafted(at.path, source)
 	names, err := draft.Script.check()

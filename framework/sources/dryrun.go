@@ -53,7 +53,7 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.Tried, error) {
 		}
 		run.Call.RequestID = t.Call.RequestID
 	}
-	runs, _ := o.Look(t.Call.Object) // the zero value for one that does not exist yet
+	runs, _ := o.Lookup(t.Call.Object) // the zero value for one that does not exist yet
 	if t.Draft != nil {
 		var err error
 		if runs, err = o.loadDraft(ctx, *t.Draft); err != nil {
@@ -66,7 +66,7 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.Tried, error) {
 	}
 	tried := &model.Tried{Call: run.Call, Version: runs.Version}
 	if tried.Err = o.admitDryRun(ctx, &run, runs.Script); tried.Err == nil {
-		tried = o.Dispatch.Try(ctx, run)
+		tried = o.Kernel.Try(ctx, run)
 	}
 	c := tried.Call
 	if t.Job != "" {

@@ -82,7 +82,7 @@ func TestSharedText(t *testing.T) {
 	b.expect("b", "b two")
 	b.save("c.lua", shows("c", "lib/more/new.css"))
 	b.expect("c", "source_invalid")
-	if got := b.troubleOf("c"); got.Line != 1 || got.Message != `there is no file lib/more/new.css in the scripts folder; "station init --lib" writes it if it comes with the station, else put the file there` {
+	if got := b.storedError("c"); got.Line != 1 || got.Message != `there is no file lib/more/new.css in the scripts folder; "station init --lib" writes it if it comes with the station, else put the file there` {
 		t.Errorf("the trouble is %+v", got)
 	}
 	b.save("lib/more/new.css", "new")
@@ -93,7 +93,7 @@ func TestSharedText(t *testing.T) {
 	if strings.Contains(b.log.String(), "ERROR script does not load\" object=a") {
 		t.Errorf("the start said\n%s", b.log)
 	}
-	if _, err := b.Look("lib_other.css"); err == nil {
+	if _, err := b.Lookup("lib_other.css"); err == nil {
 		t.Error("a text that nobody embeds is in service")
 	}
 	b.end()
@@ -136,7 +136,7 @@ func TestNoMixture(t *testing.T) {
 	b.expect("shop", "two two")
 
 	b.together(func() { b.write("shop.lua", broken); b.write("shop/page.html", "three") })
-	b.until("the script is refused", func() bool { return b.troubleOf("shop").Kind == Refused })
+	b.until("the script is refused", func() bool { return b.storedError("shop").Kind == Refused })
 	b.save("shop/page.html", "four")
 	b.rest()
 	b.save("shop.lua", shows("four", "page.html"))
@@ -186,13 +186,13 @@ func TestRollbackOfTexts(t *testing.T) {
 	_, err = b.rollback("shop", 2)
 	b.must(err)
 	b.expect("shop", "two new")
-	trouble := b.troubleOf("shop")
+	trouble := b.storedError("shop")
 	if b.file("shop/page.html") != "a draft" || trouble.Kind != Behind || !strings.Contains(trouble.Message, "shop/page.html holds a text of which there is no version: move it to another name") {
 		t.Errorf("the page holds %q, and the trouble is %+v", b.file("shop/page.html"), trouble)
 	}
 	b.must(os.Rename(b.path("shop/page.html"), b.path("shop/draft.html")))
 	b.until("the page is written", func() bool { text, _ := os.ReadFile(b.path("shop/page.html")); return string(text) == "two " })
-	b.until("the trouble is over", func() bool { return b.troubleOf("shop").Kind == "" })
+	b.until("the trouble is over", func() bool { return b.storedError("shop").Kind == "" })
 	b.expect("shop", "two new")
 }
 
@@ -203,8 +203,8 @@ func TestTextsThatAreRefused(t *testing.T) {
 	b.save("shop.lua", "\n"+shows("new", "Seite 1.html"))
 	refused := func(want string) {
 		t.Helper()
-		b.until("this is said: "+want, func() bool { return b.troubleOf("shop").Message == want })
-		if got := b.troubleOf("shop"); got.File != "shop.lua" || got.Line != 2 || got.Serving != 1 {
+		b.until("this is said: "+want, func() bool { return b.storedError("shop").Message == want })
+		if got := b.storedError("shop"); got.File != "shop.lua" || got.Line != 2 || got.Serving != 1 {
 			t.Errorf("the trouble is %+v", got)
 		}
 		b.expect("shop", "old")
@@ -223,7 +223,7 @@ func TestTextsThatAreRefused(t *testing.T) {
 	b.expect("shop", "new page")
 	b.must(os.Remove(b.path("shop/Seite 1.html")))
 	b.until("the page is missed", func() bool {
-		return b.troubleOf("shop").Message == "there is no file shop/Seite 1.html in the scripts folder"
+		return b.storedError("shop").Message == "there is no file shop/Seite 1.html in the scripts folder"
 	})
 	b.expect("shop", "new page")
 	b.restart()
@@ -246,7 +246,7 @@ func TestSharedTextsThatAreRefused(t *testing.T) {
 			t.Errorf("%s over HTTP: got %v, want %s", file, err, want)
 		}
 		b.save("a.lua", shows("new", file))
-		b.until(want, func() bool { return strings.Contains(b.troubleOf("a").Message, want) })
+		b.until(want, func() bool { return strings.Contains(b.storedError("a").Message, want) })
 		b.expect("a", "old")
 	}
 	b.must(os.Remove(b.path("lib/link.css")))
@@ -334,12 +334,12 @@ func TestSavedWithItsPage(t *testing.T) {
 		b.write("shop/page.html", "mine")
 		b.must(b.put("shop", shows("other", "page.html")))
 	})
-	b.until("the page is in conflict", func() bool { return b.troubleOf("shop").Kind == Conflict })
+	b.until("the page is in conflict", func() bool { return b.storedError("shop").Kind == Conflict })
 	b.expect("shop", "other two")
 	b.write("shop.lua", shows("merged", "page.html"))
 	b.must(b.put("shop", shows("merged", "page.html")))
 	b.expect("shop", "merged mine")
-	b.until("the conflict is over", func() bool { return b.troubleOf("shop").Kind == "" })
+	b.until("the conflict is over", func() bool { return b.storedError("shop").Kind == "" })
 }
 
 // Who ends a conflict by removing the script removes the page too, and then gets both.
@@ -350,9 +350,9 @@ func TestConflictIsDropped(t *testing.T) {
 		b.write("shop/page.html", "mine")
 		b.must(b.put("shop", shows("two", "page.html")))
 	})
-	b.until("the page is in conflict", func() bool { return b.troubleOf("shop").Kind == Conflict })
+	b.until("the page is in conflict", func() bool { return b.storedError("shop").Kind == Conflict })
 	b.must(os.Remove(b.path("shop.lua")))
-	b.until("the station asks for the page", func() bool { return strings.Contains(b.troubleOf("shop").Message, "shop/page.html holds a text") })
+	b.until("the station asks for the page", func() bool { return strings.Contains(b.storedError("shop").Message, "shop/page.html holds a text") })
 	b.must(os.Remove(b.path("shop/page.html")))
 	b.until("both files are back", func() bool { return b.Folder.Has("shop.lua") && b.Folder.Has("shop/page.html") })
 	if script, page := b.file("shop.lua"), b.file("shop/page.html"); script != shows("two", "page.html") || page != "one" {

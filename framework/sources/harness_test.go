@@ -193,7 +193,7 @@ func (b *bench) begin() error {
 		b.leave = func() { stop(); <-ended }
 	}
 	b.Manager = New(Options{
-		Dispatch: d, Store: store, Log: log, Limits: luahost.DefaultLimits(), Settings: luahost.Settings{Env: b.env}, Folder: folder,
+		Kernel: d, Store: store, Log: log, Limits: luahost.DefaultLimits(), Settings: luahost.Settings{Env: b.env}, Folder: folder,
 		Registry: r, Founder: b.members == nil || (*b.members.Load())[0] == b, History: b.askOthers,
 	})
 	b.present.Store(b.Manager)
@@ -253,7 +253,7 @@ func (b *bench) file(name string) string {
 
 // answer gives what GET of an object answers, or its error's code.
 func (b *bench) answer(object id.Object) string {
-	r, err := b.Dispatch.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", RequestID: "r"})
+	r, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", RequestID: "r"})
 	if err != nil {
 		return errs.From(err).CodeOf()
 	}
@@ -323,7 +323,7 @@ func (b *bench) wantVersions(object id.Object, want ...string) {
 
 func (b *bench) info(object id.Object) storage.ObjectInfo {
 	b.t.Helper()
-	info, err := b.Dispatch.Info(b.t.Context(), object)
+	info, err := b.Kernel.Info(b.t.Context(), object)
 	b.must(err)
 	return info
 }

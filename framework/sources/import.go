@@ -43,7 +43,7 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 	if err != nil {
 		return Imported{}, err
 	}
-	e := &examiner{o: o, object: object, boot: boot.Number, after: after}
+	e := &validator{o: o, object: object, boot: boot.Number, after: after}
 	done, err := o.importReserved(ctx, to, object, r, e)
 	if err != nil {
 		if !errs.Is(err, errs.Unknown) { // else the object may be there, and needs them
@@ -59,12 +59,12 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 }
 
 // importReserved is Import for an object that is reserved, and ends that.
-func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Object, r io.Reader, e *examiner) (Imported, error) {
-	sent, err := pass(ctx, to, object, r, e)
+func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Object, r io.Reader, e *validator) (Imported, error) {
+	sent, err := streamArchive(ctx, to, object, r, e)
 	// What was sent whole may be stored, and is then in service, whether or not the client is still there.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
-	defer o.lock(place{object: object})()
+	defer o.lock(location{object: object})()
 	o.mu.Lock()
 	delete(o.importing, object)
 	o.mu.Unlock()
@@ -77,8 +77,8 @@ func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Obj
 	return o.adopt(ctx, object, e, err)
 }
 
-// free says that an object is being imported, so that nobody else may make it.
-func (o *Manager) free(object id.Object) error {
+// checkNotImporting says that an object is being imported, so that nobody else may make it.
+func (o *Manager) checkNotImporting(object id.Object) error {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	if o.importing[object] {
@@ -98,20 +98,20 @@ func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.
 			}
 		}
 	}
-	defer o.lock(place{object: object})()
-	if err := o.free(object); err != nil {
+	defer o.lock(location{object: object})()
+	if err := o.checkNotImporting(object); err != nil {
 		return after, err
 	}
-	at, err := o.placeOfObject(ctx, object)
+	at, err := o.locateObject(ctx, object)
 	if err != nil {
 		return after, err
 	}
-	info, err := o.Dispatch.Info(ctx, object)
+	info, err := o.Kernel.Info(ctx, object)
 	if err != nil {
 		return after, err
 	}
 	exists := ""
-	switch _, missing := o.Look(object); {
+	switch _, missing := o.Lookup(object); {
 	case missing == nil, known.Version.Number > 0 && !known.Deleted && !known.Removed:
 		exists = "There is an object %[1]q already, with the script " + at.path + "."
 	case info.Hash != "":
@@ -134,10 +134,10 @@ func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.
 	return after, nil
 }
 
-// pass examines an archive and hands it to storage as it comes. The end of it is passed on once all of it
+// streamArchive examines an archive and hands it to storage as it comes. The end of it is passed on once all of it
 // has been found good: storage makes an object only of what it read to the end. sent says that it was
 // passed on whole; an error leaves nothing if it was not.
-func pass(ctx context.Context, to Importer, object id.Object, r io.Reader, e *examiner) (sent bool, err error) {
+func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Reader, e *validator) (sent bool, err error) {
 	storing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
 	stay := context.AfterFunc(ctx, stop)
@@ -161,7 +161,7 @@ func pass(ctx context.Context, to Importer, object id.Object, r io.Reader, e *ex
 		err = archive.Read(io.TeeReader(rest, pw), e)
 	}
 	if err == nil {
-		err = e.end()
+		err = e.finish()
 	}
 	if err == nil && !stay() {
 		err = errs.Wrap(errs.Unavailable, "publish.Import", ctx.Err(), "The import was given up before its end.")
@@ -199,29 +199,29 @@ func (s *source) Read(b []byte) (int, error) {
 
 // adopt puts an object that was imported into service, and writes its file. open is why it is not known
 // whether storage has it, and nil if it has. The caller has the lock.
-func (o *Manager) adopt(ctx context.Context, object id.Object, e *examiner, open error) (done Imported, err error) {
-	at := place{object: object, path: string(object) + ".lua"}
+func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, open error) (done Imported, err error) {
+	at := location{object: object, path: string(object) + ".lua"}
 	var info storage.ObjectInfo
-	err = Persist(ctx, func() (err error) { info, err = o.Dispatch.Imported(ctx, object); return err })
+	err = Retry(ctx, func() (err error) { info, err = o.Kernel.Imported(ctx, object); return err })
 	if err == nil && info.Hash == "" {
 		return done, errs.Wrap(errs.Unavailable, "publish.Import", open, "Storage failed before the object %q was imported, and nothing of it was; try again.", object)
 	}
 	if err == nil {
-		err = Persist(ctx, func() (err error) {
+		err = Retry(ctx, func() (err error) {
 			if at.path, err = o.oldPath(ctx, object); err != nil {
 				return err
 			}
-			if err := o.share(ctx, at); err != nil {
+			if err := o.registerObject(ctx, at); err != nil {
 				return err
 			}
-			if err := o.bringFile(ctx, at); err != nil {
+			if err := o.syncFile(ctx, at); err != nil {
 				return err
 			}
 			if s, missing := o.Find(object); missing == nil { // else that is told below
 				if err := o.relinkOne(ctx, s); err != nil { // the modules are those of this station
 					return err
 				}
-				done.Jobs, done.Schedules, err = scheduler.Queue{Kernel: o.Dispatch}.PausedJobs(ctx, object)
+				done.Jobs, done.Schedules, err = scheduler.Queue{Kernel: o.Kernel}.PausedJobs(ctx, object)
 			}
 			return err
 		})

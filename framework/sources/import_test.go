@@ -45,7 +45,7 @@ func (b *bench) importFrom(ctx context.Context, object id.Object, r io.Reader) (
 
 func (b *bench) post(object id.Object) {
 	b.t.Helper()
-	_, err := b.Dispatch.Invoke(b.t.Context(), model.Call{Object: object, Method: "POST", RequestID: "r"})
+	_, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "POST", RequestID: "r"})
 	b.must(err)
 }
 

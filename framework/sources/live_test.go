@@ -73,8 +73,8 @@ func TestQuickSaves(t *testing.T) {
 		}
 		last = n
 	}
-	if most := 6 + int(took/scriptdir.Quiet); last != 199 || len(all) > most {
-		t.Errorf("%d versions in %v, the last of save %d; want %d at most", len(all), took, last, most)
+	if limit := 6 + int(took/scriptdir.Quiet); last != 199 || len(all) > limit {
+		t.Errorf("%d versions in %v, the last of save %d; want %d at most", len(all), took, last, limit)
 	}
 }
 
@@ -82,8 +82,8 @@ func TestQuickSaves(t *testing.T) {
 func TestBrokenSave(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"))
 	b.save("a.lua", broken)
-	b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == Refused })
-	got := b.troubleOf("a")
+	b.until("the text is refused", func() bool { return b.storedError("a").Kind == Refused })
+	got := b.storedError("a")
 	if got.Line != 2 || got.File != "a.lua" || got.Message == "" || got.Serving != 1 || got.Hash != storage.Hash([]byte(broken)) {
 		t.Errorf("the trouble is %+v", got)
 	}
@@ -96,14 +96,14 @@ func TestBrokenSave(t *testing.T) {
 	b.expect("a", "one")
 	b.restart()
 	b.expect("a", "one")
-	if got := b.troubleOf("a"); got.Kind != Refused {
+	if got := b.storedError("a"); got.Kind != Refused {
 		t.Errorf("after a restart the trouble is %+v", got)
 	}
 	b.save("a.lua", "error('top')")
-	b.until("what raises when it loads is refused", func() bool { return strings.Contains(b.troubleOf("a").Message, "top") })
+	b.until("what raises when it loads is refused", func() bool { return strings.Contains(b.storedError("a").Message, "top") })
 	b.save("a.lua", returns("two"))
 	b.expect("a", "two")
-	b.until("the trouble is over", func() bool { return b.troubleOf("a").Kind == "" })
+	b.until("the trouble is over", func() bool { return b.storedError("a").Kind == "" })
 	b.wantVersions("a", returns("one"), returns("two"))
 
 	b.save("new.lua", broken)
@@ -131,7 +131,7 @@ func TestEmptyFile(t *testing.T) {
 // on where it was.
 func TestRemovalAndReturn(t *testing.T) {
 	b := newBench(t, "a.lua", "function GET() return tostring(state.get('n')) end\nfunction PUT() state.incr('n') end", "b.lua", returns("b"))
-	_, err := b.Dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "PUT", RequestID: "r"})
+	_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: "PUT", RequestID: "r"})
 	b.must(err)
 	b.expect("a", "1")
 	one := b.file("a.lua")
@@ -198,7 +198,7 @@ func TestConflict(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"))
 	inConflict := func() {
 		t.Helper()
-		b.until("the conflict shows", func() bool { return b.troubleOf("a").Kind == Conflict })
+		b.until("the conflict shows", func() bool { return b.storedError("a").Kind == Conflict })
 	}
 	b.write("a.lua", returns("edit")) // not told yet
 	b.must(b.put("a", returns("two")))
@@ -222,13 +222,13 @@ func TestConflict(t *testing.T) {
 		text, err := os.ReadFile(b.path("a.lua"))
 		return err == nil && string(text) == returns("three")
 	})
-	b.until("the conflict is over", func() bool { return b.troubleOf("a").Kind == "" })
+	b.until("the conflict is over", func() bool { return b.storedError("a").Kind == "" })
 	b.expect("a", "three")
 	b.write("a.lua", returns("edit"))
 	b.must(b.put("a", returns("four")))
 	inConflict()
 	b.save("a.lua", returns("four"))
-	b.until("the conflict is over", func() bool { return b.troubleOf("a").Kind == "" })
+	b.until("the conflict is over", func() bool { return b.storedError("a").Kind == "" })
 	b.save("a.lua", returns("five"))
 	b.expect("a", "five")
 	b.wantVersions("a", returns("one"), returns("two"), returns("three"), returns("four"), returns("five"))
@@ -236,11 +236,11 @@ func TestConflict(t *testing.T) {
 	b.write("a.lua", returns("six"))
 	b.must(b.put("a", returns("other")))
 	inConflict()
-	if advice := `run "station save a ` + filepath.Join(b.dir, "a.lua") + `" where the station was started`; !strings.Contains(b.troubleOf("a").Message, advice) {
-		t.Errorf("the message does not say what to do: %s", b.troubleOf("a").Message)
+	if advice := `run "station save a ` + filepath.Join(b.dir, "a.lua") + `" where the station was started`; !strings.Contains(b.storedError("a").Message, advice) {
+		t.Errorf("the message does not say what to do: %s", b.storedError("a").Message)
 	}
 	b.must(b.put("a", b.file("a.lua"))) // which is what that does
-	b.until("the conflict is over", func() bool { return b.troubleOf("a").Kind == "" })
+	b.until("the conflict is over", func() bool { return b.storedError("a").Kind == "" })
 	b.expect("a", "six")
 	b.save("a.lua", returns("seven"))
 	b.expect("a", "seven")
@@ -255,12 +255,12 @@ func TestBrokenTextGivesWay(t *testing.T) {
 	for i, version := range []uint64{1, 3, 2} { // an older version, the newest, and one that is saved before the file was looked at
 		b.save("a.lua", broken)
 		if i < 2 {
-			b.until("the text is refused", func() bool { return b.troubleOf("a").Kind == Refused })
+			b.until("the text is refused", func() bool { return b.storedError("a").Kind == Refused })
 		}
 		_, err := b.rollback("a", version)
 		b.must(err)
 		want := b.versions("a")[version-1]
-		b.until("the file holds what was rolled back to", func() bool { return b.file("a.lua") == want && b.troubleOf("a").Kind == "" })
+		b.until("the file holds what was rolled back to", func() bool { return b.file("a.lua") == want && b.storedError("a").Kind == "" })
 	}
 	if n := strings.Count(b.entries("a"), `"code":"source_replaced"`); n != 3 || !strings.Contains(b.entries("a"), `function GET( end`) {
 		t.Errorf("the log keeps %d texts:\n%s", n, b.entries("a"))
@@ -312,9 +312,9 @@ func TestRacingSaves(t *testing.T) {
 	}
 	newest := all[len(all)-1]
 	b.until("file and newest version are the same, or in conflict", func() bool {
-		return b.file("a.lua") == newest && b.troubleOf("a").Kind == "" || b.file("a.lua") != newest && b.troubleOf("a").Kind == Conflict
+		return b.file("a.lua") == newest && b.storedError("a").Kind == "" || b.file("a.lua") != newest && b.storedError("a").Kind == Conflict
 	})
-	t.Logf("%d versions; %v", len(all), b.troubleOf("a"))
+	t.Logf("%d versions; %v", len(all), b.storedError("a"))
 }
 
 // A station that could not write a version into its file does so when it starts again.
@@ -353,11 +353,11 @@ func TestPending(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"))
 	b.down.Store(true)
 	b.save("a.lua", returns("two"))
-	b.until("the edit is pending", func() bool { return b.troubleOf("a").Kind == Pending })
+	b.until("the edit is pending", func() bool { return b.storedError("a").Kind == Pending })
 	b.expect("a", "one")
 	b.down.Store(false)
 	b.expect("a", "two")
-	b.until("nothing is pending", func() bool { return b.troubleOf("a").Kind == "" })
+	b.until("nothing is pending", func() bool { return b.storedError("a").Kind == "" })
 	b.wantVersions("a", returns("one"), returns("two"))
 }
 
@@ -404,27 +404,27 @@ func TestModulesAreLive(t *testing.T) {
 
 	b.save("lib/m.lua", "return { text = 'three' }")
 	b.expect("a", "three")
-	b.until("the other says why", func() bool { return strings.Contains(b.troubleOf("choosy").Message, "too new") })
+	b.until("the other says why", func() bool { return strings.Contains(b.storedError("choosy").Message, "too new") })
 	b.expect("choosy", "two")
 
 	b.save("lib/m.lua", "return {")
-	b.until("a broken module is refused", func() bool { return b.troubleOf("lib_m").Kind == Refused })
+	b.until("a broken module is refused", func() bool { return b.storedError("lib_m").Kind == Refused })
 	b.expect("a", "three")
 
 	b.save("lib/m.lua", module("four"))
 	b.expect("a", "four")
 	b.expect("choosy", "four")
-	b.until("the trouble is over", func() bool { return b.troubleOf("choosy").Kind == "" && b.troubleOf("lib_m").Kind == "" })
+	b.until("the trouble is over", func() bool { return b.storedError("choosy").Kind == "" && b.storedError("lib_m").Kind == "" })
 	b.must(os.Remove(b.path("lib/m.lua")))
-	b.until("what uses a module that is gone says so", func() bool { return strings.Contains(b.troubleOf("a").Message, "there is no module") })
+	b.until("what uses a module that is gone says so", func() bool { return strings.Contains(b.storedError("a").Message, "there is no module") })
 	b.expect("a", "four")
 	b.save("lib/m.lua", module("five"))
 	b.expect("a", "five")
-	b.until("and then no more", func() bool { return b.troubleOf("a").Kind == "" && b.troubleOf("choosy").Kind == "" })
+	b.until("and then no more", func() bool { return b.storedError("a").Kind == "" && b.storedError("choosy").Kind == "" })
 	b.must(os.Remove(b.path("lib/m.lua")))
-	b.until("it is gone again", func() bool { return strings.Contains(b.troubleOf("a").Message, "there is no module") })
+	b.until("it is gone again", func() bool { return strings.Contains(b.storedError("a").Message, "there is no module") })
 	b.save("lib/m.lua", module("five"))
-	b.until("the same text ends the trouble too", func() bool { return b.troubleOf("a").Kind == "" && b.troubleOf("choosy").Kind == "" })
+	b.until("the same text ends the trouble too", func() bool { return b.storedError("a").Kind == "" && b.storedError("choosy").Kind == "" })
 
 	b.save("early.lua", "local late = require 'late'\nfunction GET() return late end")
 	b.expect("early", "source_invalid")
@@ -458,7 +458,7 @@ func TestFileInTheWay(t *testing.T) {
 	b.expect("link", "one")
 	b.must(b.put("link", returns("two")))
 	b.expect("link", "two")
-	if got := b.troubleOf("link"); got.Kind != Behind || !strings.Contains(got.Message, "link") {
+	if got := b.storedError("link"); got.Kind != Behind || !strings.Contains(got.Message, "link") {
 		t.Errorf("the trouble is %+v", got)
 	}
 	if got := b.file("real/a.lua"); got != returns("one") {
@@ -469,7 +469,7 @@ func TestFileInTheWay(t *testing.T) {
 	b.must(os.Remove(b.path("link.lua")))
 	b.until("a file takes the place of the link", func() bool {
 		info, err := os.Lstat(b.path("link.lua"))
-		return err == nil && info.Mode().IsRegular() && b.troubleOf("link").Kind == ""
+		return err == nil && info.Mode().IsRegular() && b.storedError("link").Kind == ""
 	})
 	b.wantVersions("link", returns("one"), returns("two"))
 	b.wantVersions("real_a", returns("one"))
@@ -478,7 +478,7 @@ func TestFileInTheWay(t *testing.T) {
 	b.must(os.Mkdir(b.path("b.lua"), 0o755)) // with no moment without it to be told
 	b.must(os.WriteFile(b.path("b.lua/x.lua"), []byte(returns("x")), 0o644))
 	b.expect("b.lua_x", "x")
-	b.until("what stands there is no script", func() bool { return strings.Contains(b.troubleOf("b").Message, "regular") })
+	b.until("what stands there is no script", func() bool { return strings.Contains(b.storedError("b").Message, "regular") })
 	b.expect("b", "b")
 }
 
@@ -488,7 +488,7 @@ func TestImported(t *testing.T) {
 	b := newBench(t)
 	ctx := t.Context()
 	for object, text := range map[id.Object]string{"python": "def GET(): pass", "lua": returns("lua")} {
-		b.must(b.Dispatch.Publish(ctx, kernel.Publication{Object: object, Version: storage.Version{
+		b.must(b.Kernel.Publish(ctx, kernel.Publication{Object: object, Version: storage.Version{
 			Number: 1, Time: time.Now(), Hash: storage.Hash([]byte(text)), Text: []byte(text),
 		}}))
 	}

@@ -30,7 +30,7 @@ type Metadata struct {
 	Keys        []string // of the state, in the order of their bytes, at most MaxCounted
 	MoreKeys    bool     // there are more than Keys
 
-	Trouble *Trouble // what is wrong with the script's file; nil where it is what runs
+	SourceError *SourceError // what is wrong with the script's file; nil where it is what runs
 }
 
 const (
@@ -42,9 +42,9 @@ const (
 	MaxDeclared = 64 << 10
 )
 
-// Trouble is why an object does not run what the file of its script holds.
-type Trouble struct {
-	Kind    TroubleKind
+// SourceError is why an object does not run what the file of its script holds.
+type SourceError struct {
+	Kind    SourceErrorKind
 	Time    time.Time // since when; microseconds are kept
 	Hash    string    // of the file's text, empty where that is not known
 	File    string    // where it is wrong, below the scripts folder: the script, or a module that it requires
@@ -53,21 +53,21 @@ type Trouble struct {
 	Serving uint64 // the version that serves meanwhile, 0 where none does
 }
 
-// TroubleKind says what has become of a file.
-type TroubleKind string
+// SourceErrorKind says what has become of a file.
+type SourceErrorKind string
 
 // The kinds of trouble.
 const (
-	Refused  TroubleKind = "refused"  // the text does not compile or load, or the object has another file
-	Conflict TroubleKind = "conflict" // it is a change of a version that is the newest no more
-	Pending  TroubleKind = "pending"  // it could not be stored, or its object not be read; that is tried again
-	Behind   TroubleKind = "behind"   // the file could not be replaced by the newest version
+	Refused  SourceErrorKind = "refused"  // the text does not compile or load, or the object has another file
+	Conflict SourceErrorKind = "conflict" // it is a change of a version that is the newest no more
+	Pending  SourceErrorKind = "pending"  // it could not be stored, or its object not be read; that is tried again
+	Behind   SourceErrorKind = "behind"   // the file could not be replaced by the newest version
 )
 
 // Metadata returns what the script of an object or module declares, and what storage holds for it. It bypasses the object's
 // mailbox, so it also works while calls hang.
 func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Object) (Metadata, error) {
-	s, err := o.Look(object)
+	s, err := o.Lookup(object)
 	if err != nil {
 		return Metadata{}, err
 	}
@@ -81,11 +81,11 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 			m.Routes = d.Routes.Patterns
 		}
 	}
-	if t := o.Trouble(s); t.Kind != "" {
+	if t := o.SourceError(s); t.Kind != "" {
 		if !caller.Has(id.RoleOperator) { // as in CallerError
 			t.Line = 0
 		}
-		m.Trouble = &t
+		m.SourceError = &t
 	}
 	if s.OutOfService() != nil {
 		return m, nil //nolint:nilerr // what is stored of it may be what is wrong

@@ -50,7 +50,7 @@ func TestMetadata(t *testing.T) {
 	b.save("plain.lua", returns("plain"))
 	b.expect("plain", "plain")
 	b.until("it is listed", func() bool { _, err := b.Find("plain"); return err == nil }) // it answers before that
-	if got := b.metadata("plain"); got.Declared != nil || got.Trouble != nil || got.Keys != nil {
+	if got := b.metadata("plain"); got.Declared != nil || got.SourceError != nil || got.Keys != nil {
 		t.Errorf("a script that declares nothing: %+v", got)
 	}
 }
@@ -62,7 +62,7 @@ func TestMetadataIsBounded(t *testing.T) {
 	for i = 1, 100 do object["f" .. i] = string.rep("x", 1000) end
 	function GET() for i = 1, 250 do state.set("k" .. #state.keys() .. "-" .. i, i) log.info("x") end return tostring(#state.keys()) end`)
 	for n := 250; n <= 1250; n += 250 {
-		r, err := b.Dispatch.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", RequestID: "r"})
+		r, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", RequestID: "r"})
 		if err != nil || string(r.Body) != fmt.Sprint(n) {
 			t.Fatalf("%d keys: %s, %v", n, r.Body, err)
 		}
@@ -94,14 +94,14 @@ func TestMetadataCountsLives(t *testing.T) {
 	}
 }
 
-// TestMetadataShowsTrouble: what is wrong with the file shows, and is gone once mended.
-func TestMetadataShowsTrouble(t *testing.T) {
+// TestMetadataShowsSourceError: what is wrong with the file shows, and is gone once mended.
+func TestMetadataShowsSourceError(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"), "lib/m.lua", "return {}", "new.lua", broken)
-	shows := func(object id.Object, want *Trouble) {
+	shows := func(object id.Object, want *SourceError) {
 		t.Helper()
-		var got *Trouble
+		var got *SourceError
 		b.until("the trouble shows", func() bool {
-			got = b.metadata(object).Trouble
+			got = b.metadata(object).SourceError
 			return (got == nil) == (want == nil) && (got == nil || got.Kind == want.Kind)
 		})
 		if got == nil {
@@ -116,35 +116,35 @@ func TestMetadataShowsTrouble(t *testing.T) {
 		}
 	}
 	hash := func(text string) string { return storage.Hash([]byte(text)) }
-	refused := &Trouble{Kind: Refused, Hash: hash(broken), File: "new.lua", Line: 2}
+	refused := &SourceError{Kind: Refused, Hash: hash(broken), File: "new.lua", Line: 2}
 	shows("new", refused)
 	if m := b.metadata("new"); m.Version != 0 || m.Declared != nil || m.Methods != nil {
 		t.Errorf("a script that has never loaded: %+v", m)
 	}
 	m, err := b.Metadata(t.Context(), id.Caller{}, "new")
-	if err != nil || m.Trouble == nil || m.Trouble.Line != 0 {
-		t.Errorf("who may not see the source learns %+v, %v", m.Trouble, err)
+	if err != nil || m.SourceError == nil || m.SourceError.Line != 0 {
+		t.Errorf("who may not see the source learns %+v, %v", m.SourceError, err)
 	}
 
 	b.save("a.lua", broken)
-	shows("a", &Trouble{Kind: Refused, Hash: hash(broken), File: "a.lua", Line: 2, Serving: 1})
+	shows("a", &SourceError{Kind: Refused, Hash: hash(broken), File: "a.lua", Line: 2, Serving: 1})
 	b.save("a.lua", returns("two"))
 	shows("a", nil)
 
 	b.save("a.lua", returns("edit"))
 	b.must(b.put("a", returns("three")))
-	shows("a", &Trouble{Kind: Conflict, Hash: hash(returns("edit")), File: "a.lua", Serving: 3})
+	shows("a", &SourceError{Kind: Conflict, Hash: hash(returns("edit")), File: "a.lua", Serving: 3})
 	b.must(os.Remove(b.path("a.lua")))
 	shows("a", nil)
 
 	b.down.Store(true)
 	b.save("a.lua", returns("four"))
-	shows("a", &Trouble{Kind: Pending, Hash: hash(returns("four")), File: "a.lua", Serving: 3})
+	shows("a", &SourceError{Kind: Pending, Hash: hash(returns("four")), File: "a.lua", Serving: 3})
 	b.down.Store(false)
 	shows("a", nil)
 
 	b.save("lib/m.lua", "return {")
-	shows("lib_m", &Trouble{Kind: Refused, Hash: hash("return {"), File: "lib/m.lua", Line: 1, Serving: 1})
+	shows("lib_m", &SourceError{Kind: Refused, Hash: hash("return {"), File: "lib/m.lua", Line: 1, Serving: 1})
 	b.save("lib/m.lua", "return 1")
 	shows("lib_m", nil)
 
@@ -152,7 +152,7 @@ func TestMetadataShowsTrouble(t *testing.T) {
 	b.must(os.Symlink("new.lua", b.path("a.lua")))
 	b.must(os.WriteFile(b.path("new.lua"), []byte(returns("four")), 0o644))
 	b.must(b.put("a", returns("five")))
-	shows("a", &Trouble{Kind: Behind, Hash: hash(returns("four")), File: "a.lua", Serving: 5})
+	shows("a", &SourceError{Kind: Behind, Hash: hash(returns("four")), File: "a.lua", Serving: 5})
 }
 
 // TestMetadataOfABusyObject: it waits for no call.
@@ -207,8 +207,8 @@ func TestReadsOfModules(t *testing.T) {
 		t.Errorf("metadata: %+v", got)
 	}
 	for what, read := range map[string]func() error{
-		"a call":     func() error { _, err := h.Dispatch.Invoke(ctx, model.Call{Object: m, Method: "GET"}); return err },
-		"its state":  func() error { _, _, err := h.Dispatch.State(ctx, model.StateQuery{Object: m}); return err },
+		"a call":     func() error { _, err := h.Kernel.Invoke(ctx, model.Call{Object: m, Method: "GET"}); return err },
+		"its state":  func() error { _, _, err := h.Kernel.State(ctx, model.StateQuery{Object: m}); return err },
 		"its tests":  func() error { _, err := h.Test(ctx, m); return err },
 		"no version": func() error { _, _, err := h.Version(ctx, m, 3); return err },
 		"no module":  func() error { _, _, err := h.Source("lib_none"); return err },

@@ -32,15 +32,15 @@ func mentionsRequire(text []byte) bool {
 }
 
 // requiring is a script that loads if a text may be a module.
-func (o *Manager) requiring(at place, text []byte) *Script {
+func (o *Manager) requiring(at location, text []byte) *Script {
 	p := o.script(at.path, luahost.Naming(at.module))
 	p.modules = maps.Clone(p.modules)
 	p.modules[at.module] = luahost.CompileModule(at.module, text)
 	return p
 }
 
-// takeTexts puts texts into service that scripts embed from lib/ and that nobody has embedded so far.
-func (o *Manager) takeTexts(ctx context.Context, paths []string) {
+// loadSharedTexts puts texts into service that scripts embed from lib/ and that nobody has embedded so far.
+func (o *Manager) loadSharedTexts(ctx context.Context, paths []string) {
 	for _, path := range o.lacking(paths) {
 		o.changed(ctx, path)
 		o.Folder.Again(path, 0) // after which comes relink
@@ -51,15 +51,15 @@ func (o *Manager) takeTexts(ctx context.Context, paths []string) {
 func (o *Manager) lacking(paths []string) []string {
 	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
 		object, _, _ := scriptdir.Name(path)
-		s, err := o.Look(object)
+		s, err := o.Lookup(object)
 		return err == nil && s.Path == path || !o.Folder.Has(path)
 	})
 }
 
 // setModule puts a module into the place of what has its name.
-func (o *Manager) setModule(at place, module luahost.Module, text []byte, version uint64) {
+func (o *Manager) setModule(at location, module luahost.Module, text []byte, version uint64) {
 	now := at.served(version, storage.Hash(text), text)
-	if was, err := o.Look(at.object); err == nil && was.Version == version && was.Hash == now.Hash {
+	if was, err := o.Lookup(at.object); err == nil && was.Version == version && was.Hash == now.Hash {
 		return
 	}
 	m := &o.modules
@@ -74,7 +74,7 @@ func (o *Manager) setModule(at place, module luahost.Module, text []byte, versio
 }
 
 // dropModule takes a module away. Objects that use it keep the version that they have.
-func (o *Manager) dropModule(at place) {
+func (o *Manager) dropModule(at location) {
 	m := &o.modules
 	m.newest, m.versions = maps.Clone(m.newest), maps.Clone(m.versions)
 	delete(m.newest, at.module)
@@ -105,7 +105,7 @@ func (o *Manager) relink(ctx context.Context) {
 	var refused []string
 	o.mu.RLock()
 	o.all.Scan(func(object id.Object, s Served) bool {
-		t := o.troubles[object]
+		t := o.sourceErrors[object]
 		ofFile := t.Hash != s.Hash // else the text that is in service does not load with the newest modules
 		if m.edited && !m.have(s.uses) || t.Kind == Refused && !ofFile && len(s.uses) > 0 {
 			all = append(all, s)
@@ -119,7 +119,7 @@ func (o *Manager) relink(ctx context.Context) {
 	for _, path := range refused {
 		o.Folder.Again(path, 0)
 	}
-	if err := together(ctx, all, o.relinkOne); err != nil {
+	if err := forEachParallel(ctx, all, o.relinkOne); err != nil {
 		o.Log.Warn("not all objects have the modules as they are now; that is tried again", "error", err)
 		m.changed = true
 		o.relinkLater()
@@ -138,8 +138,8 @@ func (o *Manager) relinkLater() {
 
 // relinkOne gives an object the modules as they are. Trouble that its file has on its own stays.
 func (o *Manager) relinkOne(ctx context.Context, s Served) error {
-	at := place{object: s.Object, path: s.Path}
-	info, err := o.Dispatch.Info(ctx, at.object)
+	at := location{object: s.Object, path: s.Path}
+	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
 		return err
 	}
@@ -150,12 +150,12 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 			_, err = o.install(ctx, at, e, p, info.Working == info.Head)
 		}
 	}
-	t := o.troubleOf(at.object)
+	t := o.storedError(at.object)
 	switch ofFile := t.Kind != "" && t.Hash != s.Hash; {
 	case errs.Is(err, errs.Source) && !ofFile:
 		return o.refuse(ctx, at, s.Text, info, err)
 	case err == nil && !ofFile:
-		o.untrouble(at)
+		o.clearError(at)
 	case errs.Is(err, errs.Source):
 		return nil
 	}

@@ -41,11 +41,11 @@ func (o *Manager) Rollback(ctx context.Context, p Publication, version uint64) (
 	}
 	p.Text = v.Text
 	p.Message = cmp.Or(p.Message, fmt.Sprintf("Rolled back to version %d", version))
-	return o.save(ctx, p, func(_ place, p Publication, _ storage.ObjectInfo) ([]byte, error) { return p.Text, nil })
+	return o.save(ctx, p, func(_ location, p Publication, _ storage.ObjectInfo) ([]byte, error) { return p.Text, nil })
 }
 
 // buildFunc returns the full source to store. The caller holds the object's lock.
-type buildFunc func(at place, p Publication, newest storage.ObjectInfo) ([]byte, error)
+type buildFunc func(at location, p Publication, newest storage.ObjectInfo) ([]byte, error)
 
 func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Published, error) {
 	for _, f := range []struct {
@@ -58,7 +58,7 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 	}
 	_, shared := luahost.Embeds(p.Text)
 	o.Folder.Expect(shared)
-	o.takeTexts(ctx, shared)
+	o.loadSharedTexts(ctx, shared)
 	for began := time.Now(); ; {
 		done, err := o.publish(ctx, p, build)
 		if errors.Is(err, errBehind) && time.Since(began) < missedTime && sleep(ctx, followPause) {
@@ -79,8 +79,8 @@ var errBehind = errs.New(errs.Unavailable, "", "This station is about to get a n
 
 // withTexts gives a script with the texts that were sent, else with those of the newest version, and with those from the
 // folder that this one lacks.
-func (o *Manager) withTexts(at place, p Publication, newest storage.ObjectInfo) ([]byte, error) {
-	s, err := o.Look(at.object)
+func (o *Manager) withTexts(at location, p Publication, newest storage.ObjectInfo) ([]byte, error) {
+	s, err := o.Lookup(at.object)
 	own, _ := luahost.Embeds(p.Text)
 	if len(own) > 0 && err == nil && s.Version > 0 && s.Version < newest.Head {
 		return nil, errBehind
@@ -99,11 +99,11 @@ func (o *Manager) withTexts(at place, p Publication, newest storage.ObjectInfo) 
 }
 
 func (o *Manager) publish(ctx context.Context, p Publication, build buildFunc) (Published, error) {
-	defer o.lock(place{object: p.Object})()
-	if err := o.free(p.Object); err != nil {
+	defer o.lock(location{object: p.Object})()
+	if err := o.checkNotImporting(p.Object); err != nil {
 		return Published{}, err
 	}
-	at, err := o.placeOf(ctx, p)
+	at, err := o.locate(ctx, p)
 	if err != nil {
 		return Published{}, err
 	}
@@ -129,7 +129,7 @@ func (o *Manager) publish(ctx context.Context, p Publication, build buildFunc) (
 
 // newest gives what is known of an object's newest version, which another station may have saved a moment ago.
 func (o *Manager) newest(ctx context.Context, object id.Object) (storage.ObjectInfo, error) {
-	info, err := o.Dispatch.Info(ctx, object)
+	info, err := o.Kernel.Info(ctx, object)
 	if err == nil && o.Registry != nil {
 		if s, known := o.Registry.Source(object); known && s.Version.Number > info.Head {
 			info.Head, info.Hash = s.Version.Number, s.Version.Hash
@@ -138,26 +138,26 @@ func (o *Manager) newest(ctx context.Context, object id.Object) (storage.ObjectI
 	return info, err
 }
 
-// placeOfObject gives where the script of an object lies, or will. Errors: errs.Conflict for a module.
-func (o *Manager) placeOfObject(ctx context.Context, object id.Object) (place, error) {
-	s, err := o.Look(object)
+// locateObject gives where the script of an object lies, or will. Errors: errs.Conflict for a module.
+func (o *Manager) locateObject(ctx context.Context, object id.Object) (location, error) {
+	s, err := o.Lookup(object)
 	switch {
 	case err == nil && s.Script == nil:
-		return place{}, errs.New(errs.Conflict, "module_conflict", "%q is a module: change its file %s.", object, s.Path)
+		return location{}, errs.New(errs.Conflict, "module_conflict", "%q is a module: change its file %s.", object, s.Path)
 	case err == nil:
-		return place{object: object, path: s.Path}, nil
+		return location{object: object, path: s.Path}, nil
 	case isModule(object):
-		return place{}, errs.New(errs.Conflict, "module_conflict",
+		return location{}, errs.New(errs.Conflict, "module_conflict",
 			"%q would be a module: make a file for it in the folder lib of the scripts.", object)
 	}
 	path, err := o.oldPath(ctx, object)
-	return place{object: object, path: path}, err
+	return location{object: object, path: path}, err
 }
 
-// placeOf gives where the script of a publication lies, or will. Errors: errs.Invalid for a path that is none of the object;
+// locate gives where the script of a publication lies, or will. Errors: errs.Invalid for a path that is none of the object;
 // errs.Conflict for another one than the script has, and for a module.
-func (o *Manager) placeOf(ctx context.Context, p Publication) (place, error) {
-	at, err := o.placeOfObject(ctx, p.Object)
+func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
+	at, err := o.locateObject(ctx, p.Object)
 	if err != nil || p.Path == "" || p.Path == at.path {
 		return at, err
 	}
@@ -166,7 +166,7 @@ func (o *Manager) placeOf(ctx context.Context, p Publication) (place, error) {
 			"%q is not the path of the script of %q: that is the id with .lua behind it, and may have a / in the place of each _. It names no hidden folder.", textutil.Clip(p.Path, 64), p.Object)
 	}
 	files := o.Folder.Twins(p.Object) // one may be in no service
-	if _, err := o.Look(p.Object); err == nil {
+	if _, err := o.Lookup(p.Object); err == nil {
 		files = append(files, scriptdir.Twin{Path: at.path})
 	}
 	for _, file := range files {
@@ -180,7 +180,7 @@ func (o *Manager) placeOf(ctx context.Context, p Publication) (place, error) {
 }
 
 // edit is a change of a version, made now.
-func (at place) edit(base uint64, v storage.Version) registry.Edit {
+func (at location) edit(base uint64, v storage.Version) registry.Edit {
 	v.Time = time.Now().UTC().Truncate(time.Microsecond)
 	return registry.Edit{Object: at.object, Path: at.path, Base: base, Version: v}
 }
@@ -188,7 +188,7 @@ func (at place) edit(base uint64, v storage.Version) registry.Edit {
 // install makes a text that loads the newest version, and serves it with the modules as they are now. p is the text, or
 // what requires it if it is a module.
 // Errors: errs.Source; errs.Conflict if the base is not the newest version; those of storage and the registry.
-func (o *Manager) install(ctx context.Context, at place, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
+func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
 	names, err := p.check()
 	if err != nil { // what does not load is no version
 		return registry.Published{}, err
@@ -201,11 +201,11 @@ func (o *Manager) install(ctx context.Context, at place, e registry.Edit, p *Scr
 	if at.module == "" {
 		e.Version.Uses = o.modules.uses(p)
 	}
-	done, err := o.mint(ctx, e)
+	done, err := o.nextVersion(ctx, e)
 	if err != nil {
 		return done, err
 	}
-	if err := o.enact(ctx, at, done.Source, p, fromFile); err != nil && o.Registry != nil {
+	if err := o.applySource(ctx, at, done.Source, p, fromFile); err != nil && o.Registry != nil {
 		return done, errs.Wrap(errs.Unknown, "publish", err, "The cluster has the new version, but this station could not store it yet.")
 	} else if err != nil {
 		return done, err
@@ -216,12 +216,12 @@ func (o *Manager) install(ctx context.Context, at place, e registry.Edit, p *Scr
 	return done, nil
 }
 
-// mint says which version an edit is: in a cluster the registry does.
-func (o *Manager) mint(ctx context.Context, e registry.Edit) (registry.Published, error) {
+// nextVersion says which version an edit is: in a cluster the registry does.
+func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Published, error) {
 	if o.Registry != nil {
 		return o.Registry.Publish(ctx, e)
 	}
-	info, err := o.Dispatch.Info(ctx, e.Object)
+	info, err := o.Kernel.Info(ctx, e.Object)
 	if err != nil {
 		return registry.Published{}, err
 	}
@@ -234,9 +234,9 @@ func (o *Manager) mint(ctx context.Context, e registry.Edit) (registry.Published
 	return registry.Next(head, e)
 }
 
-// enact stores the newest source of an object or module, puts it into service, and brings the file up to it, unless the
+// applySource stores the newest source of an object or module, puts it into service, and brings the file up to it, unless the
 // text came from there. p is nil if it is to run with the modules that it names.
-func (o *Manager) enact(ctx context.Context, at place, s registry.Source, p *Script, fromFile bool) (err error) {
+func (o *Manager) applySource(ctx context.Context, at location, s registry.Source, p *Script, fromFile bool) (err error) {
 	if err := o.catchUp(ctx, s); err != nil {
 		return err
 	}
@@ -258,46 +258,46 @@ func (o *Manager) enact(ctx context.Context, at place, s registry.Source, p *Scr
 	if err != nil {
 		return err
 	}
-	o.live(ctx, at, v, p)
+	o.listVersion(ctx, at, v, p)
 	if fromFile {
 		return nil
 	}
 	if inFile {
 		o.sawFile(at.object)
-		o.untrouble(at)
-	} else if err := o.bringFile(ctx, at); err != nil {
+		o.clearError(at)
+	} else if err := o.syncFile(ctx, at); err != nil {
 		o.Log.Warn("the script's file will be written once storage answers", "object", at.object, "path", at.path, "error", err)
 		o.Folder.Again(at.path, retryPause)
 	}
 	return nil
 }
 
-// live lists a version that was put into service.
-func (o *Manager) live(ctx context.Context, at place, v storage.Version, p *Script) {
+// listVersion lists a version that was put into service.
+func (o *Manager) listVersion(ctx context.Context, at location, v storage.Version, p *Script) {
 	if at.module != "" {
 		o.setModule(at, p.modules[at.module], v.Text, v.Number)
-		o.say(ctx, v.Time, "module is live", "module", at.module, "path", at.path, "version", v.Number)
+		o.logSaved(ctx, v.Time, "module is live", "module", at.module, "path", at.path, "version", v.Number)
 		return
 	}
-	was, _ := o.Look(at.object)
+	was, _ := o.Lookup(at.object)
 	o.list(at, v.Number, v.Hash, v.Uses, p)
 	if was.Version != v.Number {
-		o.say(ctx, v.Time, "script is live", "object", at.object, "path", at.path, "version", v.Number)
+		o.logSaved(ctx, v.Time, "script is live", "object", at.object, "path", at.path, "version", v.Number)
 	}
 }
 
 // store writes a version into its file, then stores it together with the note that the file holds it. If the station is
 // killed in between, it finds an edited file when it starts, and takes that in. inFile is false if the file was left alone.
-func (o *Manager) store(ctx context.Context, at place, p kernel.Publication) (inFile bool, err error) {
+func (o *Manager) store(ctx context.Context, at location, p kernel.Publication) (inFile bool, err error) {
 	if p.FromFile {
-		return true, o.Dispatch.Publish(ctx, p)
+		return true, o.Kernel.Publish(ctx, p)
 	}
 	change, inFile, err := o.writeFile(ctx, at, p.Version)
 	if err != nil {
 		return false, err
 	}
 	p.FromFile = inFile
-	err = o.Dispatch.Publish(ctx, p)
+	err = o.Kernel.Publish(ctx, p)
 	unknown := errs.Is(err, errs.Unknown)
 	if unknown { // the object is to run what its file holds, whether or not that is stored
 		o.mu.Lock()
@@ -320,8 +320,8 @@ func (o *Manager) store(ctx context.Context, at place, p kernel.Publication) (in
 
 // writeFile writes a version into its file before it is stored. A file is left alone if it may hold a change that is no
 // version yet, or if nobody would know after a crash that it was in line with the newest version: see bring.
-func (o *Manager) writeFile(ctx context.Context, at place, v storage.Version) (c *scriptdir.Change, inFile bool, err error) {
-	info, err := o.Dispatch.Info(ctx, at.object)
+func (o *Manager) writeFile(ctx context.Context, at location, v storage.Version) (c *scriptdir.Change, inFile bool, err error) {
+	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
 		return nil, false, err
 	}
@@ -339,7 +339,7 @@ func (o *Manager) writeFile(ctx context.Context, at place, v storage.Version) (c
 	case info.Hash != "" && info.Working != info.Head:
 		return nil, false, nil
 	case !missing && file.Hash != info.Hash:
-		if broken, err := o.keepBroken(ctx, at, file, v.Number); !broken || err != nil {
+		if broken, err := o.logBrokenText(ctx, at, file, v.Number); !broken || err != nil {
 			return nil, false, err
 		}
 	}
@@ -347,19 +347,19 @@ func (o *Manager) writeFile(ctx context.Context, at place, v storage.Version) (c
 	return c, err == nil, nil // bring tries again, and says what is wrong
 }
 
-// bringFile brings an object in line with its file.
-func (o *Manager) bringFile(ctx context.Context, at place) error {
+// syncFile brings an object in line with its file.
+func (o *Manager) syncFile(ctx context.Context, at location) error {
 	file, unread := o.Folder.Read(at.path)
 	info, err := o.info(ctx, at.object)
 	if err != nil {
 		return err
 	}
-	return o.bring(ctx, at, file, unread, info)
+	return o.syncScript(ctx, at, file, unread, info)
 }
 
-// say logs what became of a version that somebody saved while this station ran. Of all others, as a start finds them and a
+// logSaved logs what became of a version that somebody saved while this station ran. Of all others, as a start finds them and a
 // station that joins a cluster gets them, that would be a line for each.
-func (o *Manager) say(ctx context.Context, saved time.Time, message string, args ...any) {
+func (o *Manager) logSaved(ctx context.Context, saved time.Time, message string, args ...any) {
 	if !o.watching || saved.Before(o.began) {
 		o.Log.DebugContext(ctx, message, args...)
 		return

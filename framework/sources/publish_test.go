@@ -44,7 +44,7 @@ func TestPublish(t *testing.T) {
 	if _, err := os.Stat(b.path("new.lua")); err == nil {
 		t.Error("the file of a script that does not load was written")
 	}
-	if got := b.troubleOf("a").Kind; got != "" {
+	if got := b.storedError("a").Kind; got != "" {
 		t.Errorf("the file of a is in trouble: %s", got)
 	}
 

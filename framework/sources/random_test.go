@@ -95,7 +95,7 @@ func (c *changes) overHTTP(r *rand.Rand) {
 		}
 		return
 	case 3: // a change of the newest, which another may come before
-		if s, err := c.Look("a"); err == nil {
+		if s, err := c.Lookup("a"); err == nil {
 			p.IfMatch = s.Hash
 		}
 	}
@@ -118,7 +118,7 @@ func (c *changes) toFile(r *rand.Rand) {
 	var onTop string
 	surely := do == 6 || do < 6 && do != 4 && r.IntN(2) == 0
 	if surely {
-		defer c.lock(place{object: "a"})()
+		defer c.lock(location{object: "a"})()
 		if text, err := os.ReadFile(path); err == nil {
 			onTop = string(text)
 		} else {
@@ -163,7 +163,7 @@ func (c *changes) standing() string {
 	newest := all[len(all)-1]
 	text, err := os.ReadFile(c.path("a.lua"))
 	s, missing := c.Find("a")
-	kind := c.troubleOf("a").Kind
+	kind := c.storedError("a").Kind
 	file := string(text)
 	switch {
 	case errors.Is(err, fs.ErrNotExist) && missing == nil:
@@ -235,9 +235,9 @@ func TestRandomChanges(t *testing.T) {
 	c.rest()
 	r := rand.New(rand.NewPCG(seed, 0))
 	for round := range testenv.Size(12, 400) {
-		if c.troubleOf("a").Kind == Conflict && r.IntN(3) > 0 { // whose edit it is gives it up
+		if c.storedError("a").Kind == Conflict && r.IntN(3) > 0 { // whose edit it is gives it up
 			c.must(os.Remove(c.path("a.lua")))
-			c.until("the conflict is over", func() bool { return c.troubleOf("a").Kind == "" })
+			c.until("the conflict is over", func() bool { return c.storedError("a").Kind == "" })
 		}
 		var both sync.WaitGroup
 		ways := [][]func(*rand.Rand){{c.toFile}, {c.overHTTP}, {c.overHTTP, c.toFile}}

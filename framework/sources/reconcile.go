@@ -19,9 +19,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// held gives the hash of the version that the file is known to hold; empty if that is none. If
+// workingHash gives the hash of the version that the file is known to hold; empty if that is none. If
 // storage has lost the version, it gives the hash of no text.
-func (o *Manager) held(ctx context.Context, info storage.ObjectInfo) (string, error) {
+func (o *Manager) workingHash(ctx context.Context, info storage.ObjectInfo) (string, error) {
 	switch info.Working {
 	case 0:
 		return "", nil
@@ -41,9 +41,9 @@ func (o *Manager) held(ctx context.Context, info storage.ObjectInfo) (string, er
 // reconcile brings an object or module in line with its file, which is nil if there is none. It may be
 // repeated. The caller has the lock. An error means that storage or the registry failed; all else that
 // is wrong becomes the object's trouble.
-func (o *Manager) reconcile(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) error {
+func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) error {
 	removed := o.isRemoved(at.object)
-	_, out := o.Look(at.object)
+	_, out := o.Lookup(at.object)
 	untouched := o.Registry != nil && o.Folder.Untouched(at.path)
 	switch {
 	case file == nil:
@@ -52,14 +52,14 @@ func (o *Manager) reconcile(ctx context.Context, at place, file *scriptdir.Scrip
 		return nil
 	case !removed && file.Hash == info.Hash:
 		if info.Working != info.Head {
-			if err := o.Dispatch.SetWorking(ctx, at.object, info.Head); err != nil {
+			if err := o.Kernel.SetWorking(ctx, at.object, info.Head); err != nil {
 				return err
 			}
 		}
-		back := out != nil || o.troubleOf(at.object).Kind != ""
+		back := out != nil || o.storedError(at.object).Kind != ""
 		err := o.serveNewest(ctx, at, file.Text, info)
 		if err == nil && back && at.module == "" {
-			o.say(ctx, time.Now(), "script is live", "object", at.object, "path", at.path, "version", info.Head)
+			o.logSaved(ctx, time.Now(), "script is live", "object", at.object, "path", at.path, "version", info.Head)
 		}
 		return err
 	}
@@ -68,7 +68,7 @@ func (o *Manager) reconcile(ctx context.Context, at place, file *scriptdir.Scrip
 			return err
 		}
 	}
-	held, err := o.held(ctx, info)
+	held, err := o.workingHash(ctx, info)
 	if err != nil {
 		return err
 	}
@@ -82,9 +82,9 @@ func (o *Manager) reconcile(ctx context.Context, at place, file *scriptdir.Scrip
 		return o.refresh(ctx, at, file, info)
 	case info.Hash == "", held == info.Hash, held == "" && o.Registry == nil: // it is a change of the newest version, as far as anybody knows
 	default:
-		return o.contradict(ctx, at, *file, info)
+		return o.reportConflict(ctx, at, *file, info)
 	}
-	return o.take(ctx, at, *file, info)
+	return o.acceptEdit(ctx, at, *file, info)
 }
 
 // halfReplaced reports whether a script and its texts are partly those of the version that the files are known to hold, and
@@ -115,8 +115,8 @@ func (o *Manager) halfReplaced(ctx context.Context, info storage.ObjectInfo, sou
 }
 
 // reconcileMissing brings an object in line that has no file.
-func (o *Manager) reconcileMissing(ctx context.Context, at place, info storage.ObjectInfo) error {
-	s, _ := o.Look(at.object)
+func (o *Manager) reconcileMissing(ctx context.Context, at location, info storage.ObjectInfo) error {
+	s, _ := o.Lookup(at.object)
 	switch {
 	case info.Hash == "", o.isRemoved(at.object):
 	case info.Working != info.Head: // the newest version was never in the file
@@ -140,14 +140,14 @@ func (o *Manager) reconcileMissing(ctx context.Context, at place, info storage.O
 
 // leftover deals with a script that nobody has written while this station ran: it may be from before an absence, or from
 // an older container image. done is false for an edit that was made while the station was down.
-func (o *Manager) leftover(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) (done bool, err error) {
+func (o *Manager) leftover(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) (done bool, err error) {
 	if info.Hash == "" {
 		source, known := o.Registry.Source(at.object)
 		switch {
 		case source.Deleted:
-			o.leave(at, "its object was deleted in the cluster")
+			o.skipFile(at, "its object was deleted in the cluster")
 		case o.joined && !known:
-			o.leave(at, "it was here when the station joined its cluster")
+			o.skipFile(at, "it was here when the station joined its cluster")
 		}
 		return o.joined || source.Deleted, nil // the source of an object that is known is on its way
 	}
@@ -161,8 +161,8 @@ func (o *Manager) leftover(ctx context.Context, at place, file *scriptdir.Script
 	return true, o.refresh(ctx, at, file, info)
 }
 
-// leave leaves a file as it is until somebody saves it again.
-func (o *Manager) leave(at place, why string) {
+// skipFile leaves a file as it is until somebody saves it again.
+func (o *Manager) skipFile(at location, why string) {
 	o.Folder.Leave(at.path)
 	o.Log.Warn("script is not published, since "+why+": save it again if all stations shall have it", "object", at.object, "path", at.path)
 }
@@ -188,13 +188,13 @@ func (o *Manager) isRemoved(object id.Object) bool {
 }
 
 // refresh writes the newest version into the file, which holds an older one or is not there, and serves it.
-func (o *Manager) refresh(ctx context.Context, at place, file *scriptdir.Script, info storage.ObjectInfo) error {
+func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) error {
 	head, err := o.Store.Version(ctx, at.object, info.Head)
 	if err != nil {
 		return err
 	}
 	if _, err := luahost.Compile(head.Text); err != nil && info.Working == 0 && at.module == "" { // it was imported and is no Lua: it waits for a script
-		return o.Dispatch.SetWorking(ctx, at.object, info.Head)
+		return o.Kernel.SetWorking(ctx, at.object, info.Head)
 	}
 	var old []byte
 	if file != nil {
@@ -206,33 +206,33 @@ func (o *Manager) refresh(ctx context.Context, at place, file *scriptdir.Script,
 		if err := o.serveNewest(ctx, at, head.Text, info); err != nil {
 			return err
 		}
-		t := Trouble{Kind: Behind, File: at.path, Serving: info.Head, Message: fmt.Sprintf("the file could not be replaced by version %d: %v", info.Head, err)}
+		t := SourceError{Kind: Behind, File: at.path, Serving: info.Head, Message: fmt.Sprintf("the file could not be replaced by version %d: %v", info.Head, err)}
 		if file != nil {
 			t.Hash = file.Hash
 		}
-		o.trouble(ctx, at, t)
+		o.reportError(ctx, at, t)
 		return nil
 	default:
-		if err := o.Dispatch.SetWorking(ctx, at.object, info.Head); err != nil {
+		if err := o.Kernel.SetWorking(ctx, at.object, info.Head); err != nil {
 			return err
 		}
-		o.say(ctx, head.Time, "script was replaced by its newest version", "object", at.object, "path", at.path, "version", info.Head)
+		o.logSaved(ctx, head.Time, "script was replaced by its newest version", "object", at.object, "path", at.path, "version", info.Head)
 		defer o.sawFile(at.object)
 	}
 	return o.serveNewest(ctx, at, head.Text, info)
 }
 
 // serveNewest serves the newest version, with the modules that it names, and ends the trouble.
-func (o *Manager) serveNewest(ctx context.Context, at place, text []byte, info storage.ObjectInfo) error {
+func (o *Manager) serveNewest(ctx context.Context, at location, text []byte, info storage.ObjectInfo) error {
 	if at.module != "" {
 		o.setModule(at, luahost.CompileModule(at.module, text), text, info.Head)
-		o.untrouble(at)
+		o.clearError(at)
 		return nil
 	}
 	if s, err := o.Find(at.object); err == nil && s.Version == info.Head && s.Path == at.path {
 		o.sites.accept(at.path)
 		o.putSite(s) // see freeNames
-		o.untrouble(at)
+		o.clearError(at)
 		return nil
 	}
 	var uses []storage.Use
@@ -245,19 +245,19 @@ func (o *Manager) serveNewest(ctx context.Context, at place, text []byte, info s
 	p, err := o.pinned(ctx, at.path, text, uses)
 	if err == nil {
 		o.serve(at, info.Head, info.Hash, uses, p)
-		o.untrouble(at)
+		o.clearError(at)
 	}
 	return err
 }
 
-// take makes an edit the newest version.
-func (o *Manager) take(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) error {
+// acceptEdit makes an edit the newest version.
+func (o *Manager) acceptEdit(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) error {
 	if o.Registry != nil && !o.watching { // nothing waits for the registry while the station starts
 		o.Folder.Again(at.path, 0)
 		if info.Hash == "" {
 			return nil
 		}
-		_, err := o.keep(ctx, at, file.Text, info, nil)
+		_, err := o.serveLastGood(ctx, at, file.Text, info, nil)
 		return err
 	}
 	p := o.script(at.path, file.Text)
@@ -272,14 +272,14 @@ func (o *Manager) take(ctx context.Context, at place, file scriptdir.Script, inf
 		return o.refuse(ctx, at, file.Text, info, err)
 	}
 	if err == nil {
-		o.untrouble(at)
+		o.clearError(at)
 	}
 	return err
 }
 
 // changedTexts says which of the files that a script embeds are others than in the version that serves; empty if none is.
-func (o *Manager) changedTexts(at place, source []byte) string {
-	s, err := o.Look(at.object)
+func (o *Manager) changedTexts(at location, source []byte) string {
+	s, err := o.Lookup(at.object)
 	if err != nil || s.Version == 0 {
 		return ""
 	}
@@ -300,11 +300,11 @@ func (o *Manager) changedTexts(at place, source []byte) string {
 	return textutil.Clip(" (changed: "+strings.Join(changed, ", "), MaxMessage/2) + ")"
 }
 
-// keep makes sure that an object whose file cannot be served is in service all the same, and gives the
+// serveLastGood makes sure that an object whose file cannot be served is in service all the same, and gives the
 // version: the one that serves, else the newest that is stored. If none loads, the object answers why,
 // which is what its author needs to see.
-func (o *Manager) keep(ctx context.Context, at place, text []byte, info storage.ObjectInfo, why error) (uint64, error) {
-	if s, err := o.Look(at.object); err == nil && s.Version > 0 {
+func (o *Manager) serveLastGood(ctx context.Context, at location, text []byte, info storage.ObjectInfo, why error) (uint64, error) {
+	if s, err := o.Lookup(at.object); err == nil && s.Version > 0 {
 		return s.Version, nil
 	}
 	if info.Hash != "" {
@@ -333,7 +333,7 @@ func (o *Manager) keep(ctx context.Context, at place, text []byte, info storage.
 
 // serveError has an object or module answer why there is nothing to serve. text is nil if that is not
 // the fault of a text.
-func (o *Manager) serveError(at place, text []byte, info storage.ObjectInfo, why error) {
+func (o *Manager) serveError(at location, text []byte, info storage.ObjectInfo, why error) {
 	switch {
 	case at.module != "":
 		o.setModule(at, luahost.Module{Err: errs.Wrap(errs.Source, "publish", why, "The module %s is out of service: %s", at.path, errs.From(why).Text())}, text, 0)
@@ -345,16 +345,16 @@ func (o *Manager) serveError(at place, text []byte, info storage.ObjectInfo, why
 }
 
 // remove takes an object out of service, or a module from those that may be required. What is stored of it stays.
-func (o *Manager) remove(at place) {
-	o.untrouble(at)
-	if _, err := o.Look(at.object); err != nil {
+func (o *Manager) remove(at location) {
+	o.clearError(at)
+	if _, err := o.Lookup(at.object); err != nil {
 		return
 	}
 	if at.module != "" {
 		o.dropModule(at)
 		return
 	}
-	o.Dispatch.Withdraw(at.object)
+	o.Kernel.Withdraw(at.object)
 	o.drop(at.object)
 	o.Log.Info("script was removed, and its object is out of service; its data stays", "object", at.object, "path", at.path)
 }

@@ -38,7 +38,7 @@ func (o *Manager) TestDraft(ctx context.Context, p Publication) (scripttest.Repo
 
 // loadDraft calls Draft in a script slot.
 func (o *Manager) loadDraft(ctx context.Context, p Publication) (s Served, err error) {
-	waited := o.Dispatch.Occupy(ctx, func(func()) { s, err = o.Draft(ctx, p) })
+	waited := o.Kernel.Occupy(ctx, func(func()) { s, err = o.Draft(ctx, p) })
 	return s, cmp.Or(waited, err)
 }
 
@@ -55,10 +55,10 @@ func (o *Manager) test(ctx context.Context, s Served) (scripttest.Report, error)
 	}
 	var report scripttest.Report
 	var err error
-	waited := o.Dispatch.Occupy(ctx, func(pass func()) {
+	waited := o.Kernel.Occupy(ctx, func(pass func()) {
 		load := func() (*luahost.VM, error) { return s.Script.Load(pass) }
 		report, err = scripttest.Run(ctx, load, scripttest.Options{
-			Object: s.Object, Station: o.Dispatch.Station, Version: s.Version, Limits: o.Dispatch.Limits, Pass: pass,
+			Object: s.Object, Station: o.Kernel.Station, Version: s.Version, Limits: o.Kernel.Limits, Pass: pass,
 		})
 	})
 	if waited != nil {

@@ -48,7 +48,7 @@ function test_it() state.set("n", 41) log.info("began") while true do end end`),
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := New(Options{Dispatch: d, Store: memory, Log: slog.New(slog.DiscardHandler), Limits: l, Folder: folder})
+	h := New(Options{Kernel: d, Store: memory, Log: slog.New(slog.DiscardHandler), Limits: l, Folder: folder})
 	if err := h.Open(t.Context()); err != nil {
 		t.Fatal(err)
 	}

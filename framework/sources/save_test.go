@@ -100,7 +100,7 @@ func TestSaveWithoutAnAnswer(t *testing.T) {
 		b.must(b.put(object, returns("three")))
 		b.rest()
 		b.expect(object, "three")
-		if got := b.troubleOf(object); got.Kind != "" || b.file(string(object)+".lua") != returns("three") {
+		if got := b.storedError(object); got.Kind != "" || b.file(string(object)+".lua") != returns("three") {
 			t.Errorf("the file holds %q, and the trouble is %+v", b.file(string(object)+".lua"), got)
 		}
 	}
@@ -128,7 +128,7 @@ func TestSaveOfABusyObject(t *testing.T) {
 		}
 	})
 	queued := func() int {
-		status, err := b.Dispatch.Status("a")
+		status, err := b.Kernel.Status("a")
 		b.must(err)
 		return status.Queued
 	}

@@ -19,7 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Script is a dispatch.Program that compiles its text when it is first run, so that a station with
+// Script is a kernel.Program that compiles its text when it is first run, so that a station with
 // many objects starts at once.
 type Script struct {
 	Limits luahost.Limits
@@ -92,13 +92,13 @@ func (s *Script) compile() (*luahost.Program, error) {
 	return s.program, s.err
 }
 
-// HasSchedules implements dispatch.Program.
+// HasSchedules implements kernel.Program.
 func (s *Script) HasSchedules() bool { return bytes.Contains(s.text, []byte("schedules")) }
 
-// Recorded implements dispatch.Program. What a script says that has the word is known once it has loaded.
+// Recorded implements kernel.Program. What a script says that has the word is known once it has loaded.
 func (s *Script) Recorded() bool { return s.recorded.Load() }
 
-// NewVM implements dispatch.Program. Errors: those of Load.
+// NewVM implements kernel.Program. Errors: those of Load.
 func (s *Script) NewVM(pass func()) (kernel.VM, error) {
 	vm, err := s.Load(pass)
 	if err != nil {
@@ -169,7 +169,7 @@ func (o *Manager) Declared(ctx context.Context, s *Script) (*Declared, error) {
 	}
 	d := &Declared{}
 	var err error
-	waited := o.Dispatch.Occupy(ctx, func(pass func()) {
+	waited := o.Kernel.Occupy(ctx, func(pass func()) {
 		var vm *luahost.VM
 		if vm, err = s.Load(pass); err != nil {
 			return

@@ -27,7 +27,7 @@ type sites struct {
 	all     map[id.Object]*site    // objects in service that may have names
 	unasked map[id.Object]bool     // of all
 	settled chan struct{}          // closed once unasked is empty; nil while it is
-	wake    chan struct{}          // tells askSites of something in unasked
+	wake    chan struct{}          // tells resolveSites of something in unasked
 	known   atomic.Bool            // the scripts of the start have been asked: of two with one name, the older has it
 	refused map[string][]string    // files that were refused, since another object has a name of theirs: their paths and names
 
@@ -60,7 +60,7 @@ var lateTime = 10 * time.Second
 // there is none. Errors: errs.Unavailable if scripts still load.
 func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
 	s := &o.sites
-	if object := s.find(name); s.known.Load() && s.isAsked(object) {
+	if object := s.find(name); s.known.Load() && s.isResolved(object) {
 		return object, nil
 	}
 	if err := s.settle(ctx); err != nil {
@@ -70,8 +70,8 @@ func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
 	return s.find(name), nil
 }
 
-// isAsked reports whether an object has said which names it has, so that nobody need wait for the scripts of others.
-func (s *sites) isAsked(object id.Object) bool {
+// isResolved reports whether an object has said which names it has, so that nobody need wait for the scripts of others.
+func (s *sites) isResolved(object id.Object) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.all[object] != nil && !s.unasked[object]
@@ -139,7 +139,7 @@ func (o *Manager) dropSite(object id.Object) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all[object] != nil {
-		o.rename(object, nil)
+		o.setHostNames(object, nil)
 		delete(s.all, object)
 		s.asked(object)
 	}
@@ -154,8 +154,8 @@ func (s *sites) asked(object id.Object) {
 	}
 }
 
-// askSites asks the scripts that are put into service for their names, until ctx ends.
-func (o *Manager) askSites(ctx context.Context) {
+// resolveSites asks the scripts that are put into service for their names, until ctx ends.
+func (o *Manager) resolveSites(ctx context.Context) {
 	late := map[id.Object]*Script{} // that could not be asked
 	var retry <-chan time.Time
 	for {
@@ -176,8 +176,8 @@ func (o *Manager) askSites(ctx context.Context) {
 			o.sites.mu.RUnlock()
 		}
 		var mu sync.Mutex
-		_ = together(ctx, slices.Collect(maps.Keys(some)), func(ctx context.Context, object id.Object) error { // the error is that of ctx
-			if !o.ask(ctx, object, some[object]) {
+		_ = forEachParallel(ctx, slices.Collect(maps.Keys(some)), func(ctx context.Context, object id.Object) error { // the error is that of ctx
+			if !o.resolveSite(ctx, object, some[object]) {
 				mu.Lock()
 				defer mu.Unlock()
 				late[object] = some[object]
@@ -187,8 +187,8 @@ func (o *Manager) askSites(ctx context.Context) {
 	}
 }
 
-// ask has an object have the names that its script says, and reports whether that could be found out.
-func (o *Manager) ask(ctx context.Context, object id.Object, script *Script) bool {
+// resolveSite has an object have the names that its script says, and reports whether that could be found out.
+func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Script) bool {
 	names, born, err := o.namesOf(ctx, object, script)
 	s := &o.sites
 	s.mu.Lock()
@@ -204,7 +204,7 @@ func (o *Manager) ask(ctx context.Context, object id.Object, script *Script) boo
 		return false
 	}
 	s.all[object].born = born
-	o.rename(object, names)
+	o.setHostNames(object, names)
 	s.asked(object)
 	return true
 }
@@ -224,9 +224,9 @@ func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script)
 	return d.Hosts, born, err
 }
 
-// rename gives an object the names that its script has. If others have one too, visitors find the oldest object there. The
+// setHostNames gives an object the names that its script has. If others have one too, visitors find the oldest object there. The
 // caller has the lock.
-func (o *Manager) rename(object id.Object, names []string) {
+func (o *Manager) setHostNames(object id.Object, names []string) {
 	s := &o.sites
 	one := s.all[object]
 	had := one.names
@@ -264,7 +264,7 @@ func (o *Manager) rename(object id.Object, names []string) {
 // claimNames says why a script may not be saved with the names that it has: another object has one. Until the function that it
 // gives is called, no other script with names is saved. A start refuses no name: of two objects that have one, the older keeps
 // it. Errors: errs.Source; errs.Unavailable.
-func (o *Manager) claimNames(ctx context.Context, at place, p *Script, names []string, fromFile bool) (release func(), err error) {
+func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names []string, fromFile bool) (release func(), err error) {
 	s := &o.sites
 	if len(names) == 0 || !o.watching {
 		s.accept(at.path)
@@ -297,28 +297,28 @@ func (o *Manager) claimNames(ctx context.Context, at place, p *Script, names []s
 // freeNames takes names from objects whose files are gone: somebody has renamed the file, and the object leaves service in a moment.
 // So it does where a file has a name no more, and waits for another one: two scripts may swap their names. If a file comes back as it
 // was, so do the names.
-func (o *Manager) freeNames(at place, names []string) {
+func (o *Manager) freeNames(at location, names []string) {
 	s := &o.sites
-	free := map[place][]string{}
+	free := map[location][]string{}
 	for _, name := range names {
-		had, err := o.Look(s.find(name))
-		if err == nil && had.Object != at.object && had.hasFile && (!o.Folder.Has(had.Path) || s.gives(had.Path, name)) {
-			from := place{object: had.Object, path: had.Path}
+		had, err := o.Lookup(s.find(name))
+		if err == nil && had.Object != at.object && had.hasFile && (!o.Folder.Has(had.Path) || s.releasedName(had.Path, name)) {
+			from := location{object: had.Object, path: had.Path}
 			free[from] = append(free[from], name)
 		}
 	}
 	for from, names := range free {
 		s.mu.Lock()
 		if one := s.all[from.object]; one != nil {
-			o.rename(from.object, slices.DeleteFunc(slices.Clone(one.names), func(name string) bool { return slices.Contains(names, name) }))
+			o.setHostNames(from.object, slices.DeleteFunc(slices.Clone(one.names), func(name string) bool { return slices.Contains(names, name) }))
 		}
 		s.mu.Unlock()
 		o.Folder.Again(from.path, scriptdir.Quiet)
 	}
 }
 
-// gives reports whether a file was refused that has a name no more.
-func (s *sites) gives(path, name string) bool {
+// releasedName reports whether a file was refused that has a name no more.
+func (s *sites) releasedName(path, name string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	names, refused := s.refused[path]

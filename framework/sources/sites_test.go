@@ -53,7 +53,7 @@ func TestSiteNames(t *testing.T) {
 	b.wantSite("www.example.com", "")
 	b.rest()
 	b.save("shop.lua", at("'www.example.com'", "broken")+" end")
-	b.until("the file is refused", func() bool { return b.troubleOf("shop").Kind == Refused })
+	b.until("the file is refused", func() bool { return b.storedError("shop").Kind == Refused })
 	b.wantSite("shop.example.com", "shop")
 	b.restart()
 	b.wantSite("shop.example.com", "shop")
@@ -79,13 +79,13 @@ func TestNameIsTaken(t *testing.T) {
 		t.Errorf("a copy takes the name: %v", err)
 	}
 	b.save("other.lua", taken)
-	b.until("the file is refused", func() bool { return b.troubleOf("other").Kind == Refused })
+	b.until("the file is refused", func() bool { return b.storedError("other").Kind == Refused })
 	b.wantSite("other.example.com", "")
 	b.must(b.put("shop", at("'shop.example.com'", "again")))
 	b.wantSite("shop.example.com", "shop")
 	b.must(b.put("shop", returns("none")))
 	b.awaitSite("shop.example.com", "other")
-	b.until("the trouble is over", func() bool { return b.troubleOf("other").Kind == "" })
+	b.until("the trouble is over", func() bool { return b.storedError("other").Kind == "" })
 }
 
 // TestNameMoves: a file that gets another name takes its host name along, and nobody is told of a conflict.
@@ -133,15 +133,15 @@ func TestNamesAreSwapped(t *testing.T) {
 
 	// a file that is put back gives nothing up
 	b.save("a.lua", at(x, "refused"))
-	b.until("the file is refused", func() bool { return b.troubleOf("a").Kind == Refused })
+	b.until("the file is refused", func() bool { return b.storedError("a").Kind == Refused })
 	b.save("a.lua", at(y, "new a"))
-	b.until("the trouble is over", func() bool { return b.troubleOf("a").Kind == "" })
+	b.until("the trouble is over", func() bool { return b.storedError("a").Kind == "" })
 	if err := b.put("c", at("'y.example.com'", "c")); !errs.Is(err, errs.Source) {
 		t.Errorf("another object takes the name: %v", err)
 	}
 
 	b.save("d.lua", at("'y.example.com'", "d"))
-	b.until("the new file is refused", func() bool { return b.troubleOf("d").Kind == Refused })
+	b.until("the new file is refused", func() bool { return b.storedError("d").Kind == Refused })
 	b.must(b.put("a", returns("none")))
 	b.awaitSite("y.example.com", "d")
 }
@@ -202,7 +202,7 @@ func TestTwoHaveAName(t *testing.T) {
 func (b *bench) occupy() (release func()) {
 	held, end := make(chan struct{}), make(chan struct{})
 	go func() {
-		_ = b.Dispatch.Occupy(context.Background(), func(func()) { close(held); <-end }) // there is no error without a deadline
+		_ = b.Kernel.Occupy(context.Background(), func(func()) { close(held); <-end }) // there is no error without a deadline
 	}()
 	<-held
 	return func() { close(end) }

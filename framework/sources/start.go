@@ -19,13 +19,13 @@ const patience = time.Minute
 // for others. A variable, since tests have less.
 var startPatience = 5 * time.Second
 
-// Persist repeats f, which may be repeated, while storage is what keeps it from succeeding: the
+// Retry repeats f, which may be repeated, while storage is what keeps it from succeeding: the
 // supervisor is starting another one.
-func Persist(ctx context.Context, f func() error) error {
-	return persist(ctx, time.Now().Add(patience), f)
+func Retry(ctx context.Context, f func() error) error {
+	return retryUntil(ctx, time.Now().Add(patience), f)
 }
 
-func persist(ctx context.Context, until time.Time, f func() error) error {
+func retryUntil(ctx context.Context, until time.Time, f func() error) error {
 	err := f()
 	for ; transient(err) && time.Now().Before(until); err = f() {
 		if !sleep(ctx, 100*time.Millisecond) {
@@ -56,7 +56,7 @@ func sleep(ctx context.Context, d time.Duration) bool {
 // changed. An object that is damaged, or of which storage takes no change, keeps no other from serving. An error means
 // that the folder cannot be read, that storage does not list its objects, or that ctx ended.
 func (o *Manager) Open(ctx context.Context) error {
-	if err := Persist(ctx, func() (err error) { o.heads, err = o.listHeads(ctx); return err }); err != nil {
+	if err := Retry(ctx, func() (err error) { o.heads, err = o.listHeads(ctx); return err }); err != nil {
 		return err
 	}
 	if r := o.Registry; r != nil && o.Founder && len(r.Sources()) == 0 { // the cluster gets what this station has
@@ -73,7 +73,7 @@ func (o *Manager) Open(ctx context.Context) error {
 		return err
 	}
 	o.patient = time.Now().Add(startPatience)
-	o.takeIn(ctx, append(paths, missing...))
+	o.syncChanges(ctx, append(paths, missing...))
 	o.heads, o.patient = nil, time.Time{}
 	o.modules.changed, o.modules.edited = true, true // a station that was killed may not have given objects all modules
 	if o.Registry != nil {
@@ -107,7 +107,7 @@ func (o *Manager) info(ctx context.Context, object id.Object) (info storage.Obje
 	if o.heads != nil {
 		info = o.heads[object]
 	} else {
-		info, err = o.Dispatch.Info(ctx, object)
+		info, err = o.Kernel.Info(ctx, object)
 	}
 	info.Object = object
 	return info, err

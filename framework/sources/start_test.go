@@ -30,11 +30,11 @@ var (
 // told gives the metadata of an object.
 func (b *bench) told(object id.Object) Metadata {
 	b.t.Helper()
-	s, err := b.Look(object)
+	s, err := b.Lookup(object)
 	b.must(err)
 	m := Metadata{Object: object, Version: s.Version, Hash: s.Hash}
-	if t := b.Trouble(s); t.Kind != "" {
-		m.Trouble = &t
+	if t := b.SourceError(s); t.Kind != "" {
+		m.SourceError = &t
 	}
 	return m
 }
@@ -60,8 +60,8 @@ func TestStartWithDamagedObjects(t *testing.T) {
 			t.Errorf("%s answers %q", object, got)
 		}
 		m := b.told(object)
-		if m.Trouble == nil || m.Trouble.Kind != Pending || m.Trouble.Serving != 0 || !strings.Contains(m.Trouble.Message, errs.From(why).Text()) {
-			t.Errorf("the metadata of %s is %+v, with the trouble %+v", object, m, m.Trouble)
+		if m.SourceError == nil || m.SourceError.Kind != Pending || m.SourceError.Serving != 0 || !strings.Contains(m.SourceError.Message, errs.From(why).Text()) {
+			t.Errorf("the metadata of %s is %+v, with the trouble %+v", object, m, m.SourceError)
 		}
 		if !strings.Contains(b.log.String(), "object="+string(object)) {
 			t.Errorf("the station's log does not name %s:\n%s", object, b.log)
@@ -83,7 +83,7 @@ func TestStartWithDamagedObjects(t *testing.T) {
 	if n := strings.Count(b.log.String(), "object is in service again"); n != 3 {
 		t.Errorf("the station's log says %d times that an object is back:\n%s", n, b.log)
 	}
-	if m := b.told("damaged"); m.Trouble != nil || m.Version != 2 {
+	if m := b.told("damaged"); m.SourceError != nil || m.Version != 2 {
 		t.Errorf("then its metadata is %+v", m)
 	}
 }
@@ -92,9 +92,9 @@ func TestStartWithDamagedObjects(t *testing.T) {
 func (b *bench) withheld(object id.Object) {
 	b.t.Helper()
 	b.until("it is out of service", func() bool {
-		return b.answer(object) == "out_of_service" && b.troubleOf(object).Kind == Pending
+		return b.answer(object) == "out_of_service" && b.storedError(object).Kind == Pending
 	})
-	if s, err := b.Look(object); err != nil || errs.From(s.OutOfService()).CodeOf() != model.OutOfService || s.Text != nil {
+	if s, err := b.Lookup(object); err != nil || errs.From(s.OutOfService()).CodeOf() != model.OutOfService || s.Text != nil {
 		b.t.Errorf("an object that is out of service is %+v, with the error %v", s, err)
 	}
 }
@@ -120,14 +120,14 @@ func TestMendAWithheldObject(t *testing.T) {
 			_, err := b.Publish(t.Context(), Publication{Object: "a", Text: []byte(returns("three")), IfMatch: newest})
 			b.must(err)
 			b.expect("a", "three")
-			want := TroubleKind("")
+			want := SourceErrorKind("")
 			if how == "edited" {
 				want = Conflict // as after any put beside an edit
 			}
-			if got := b.troubleOf("a"); got.Kind != want || got.Kind != "" && got.Serving != 3 {
+			if got := b.storedError("a"); got.Kind != want || got.Kind != "" && got.Serving != 3 {
 				t.Errorf("then the trouble is %+v", got)
 			}
-			if got, err := b.Look("a"); err != nil || got.Version != 3 {
+			if got, err := b.Lookup("a"); err != nil || got.Version != 3 {
 				t.Errorf("then its source is %+v, with the error %v", got, err)
 			}
 			b.restart()
@@ -146,7 +146,7 @@ func TestStartWithALostVersion(t *testing.T) {
 		b.restart()
 		b.expect("a", "one")
 		b.rest()
-		if got := b.troubleOf("a"); got.Kind != "" {
+		if got := b.storedError("a"); got.Kind != "" {
 			t.Errorf("%v: the trouble is %+v", why, got)
 		}
 		b.save("a.lua", returns("two"))
@@ -168,10 +168,10 @@ func TestStartWithALostRow(t *testing.T) {
 	b.expect("a", "two")
 	b.expect("b", "two")
 	b.rest()
-	if got := b.troubleOf("a"); got.Kind != Conflict || got.Serving != 2 || b.file("a.lua") != returns("one") {
+	if got := b.storedError("a"); got.Kind != Conflict || got.Serving != 2 || b.file("a.lua") != returns("one") {
 		t.Errorf("the file holds %q, and the trouble is %+v", b.file("a.lua"), got)
 	}
-	if got := b.troubleOf("b"); got.Kind != "" || b.file("b.lua") != returns("two") {
+	if got := b.storedError("b"); got.Kind != "" || b.file("b.lua") != returns("two") {
 		t.Errorf("the file of b holds %q, and the trouble is %+v", b.file("b.lua"), got)
 	}
 	b.must(os.Remove(b.path("a.lua")))
@@ -192,7 +192,7 @@ func TestStartWithoutAFile(t *testing.T) {
 	b.lost.Clear()
 	b.expect("a", "one")
 	b.until("the file is written", func() bool { _, err := os.Stat(b.path("a.lua")); return err == nil })
-	b.until("the trouble is over", func() bool { return b.troubleOf("a").Kind == "" })
+	b.until("the trouble is over", func() bool { return b.storedError("a").Kind == "" })
 }
 
 // TestStartWithAnUnreadableFile: an object or a module whose file cannot be read, and
@@ -222,7 +222,7 @@ func TestStartWithAnUnreadableFile(t *testing.T) {
 	b.expect("uses", "used")
 	for _, object := range []id.Object{"a", "lib_m"} {
 		b.until("the file is what is wrong", func() bool {
-			got := b.troubleOf(object)
+			got := b.storedError(object)
 			return got.Kind == Refused && got.Serving == 1 && strings.Contains(got.Message, "the file cannot be read")
 		})
 	}
@@ -237,7 +237,7 @@ func TestTroubleOfAnUnreadableFile(t *testing.T) {
 	b := newBench(t, "a.lua", returns("one"), "lib/m.lua", "return {}")
 	b.rest()
 	text := []byte(broken)
-	b.must(b.Dispatch.Publish(t.Context(), kernel.Publication{Object: "none", Version: storage.Version{
+	b.must(b.Kernel.Publish(t.Context(), kernel.Publication{Object: "none", Version: storage.Version{
 		Number: 1, Time: time.Now().UTC().Truncate(time.Microsecond), Author: "someone", Hash: storage.Hash(text), Text: text,
 	}}))
 	b.end()
@@ -249,14 +249,14 @@ func TestTroubleOfAnUnreadableFile(t *testing.T) {
 	b.expect("none", "out_of_service")
 	for object, serving := range map[id.Object]uint64{"a": 1, "lib_m": 1, "none": 0} {
 		m := b.told(object)
-		if m.Trouble == nil || m.Trouble.Kind != Refused || m.Trouble.Serving != serving || m.Trouble.File == "" || !strings.Contains(m.Trouble.Message, "the file cannot be read") {
-			t.Errorf("the metadata of %s has the trouble %+v", object, m.Trouble)
+		if m.SourceError == nil || m.SourceError.Kind != Refused || m.SourceError.Serving != serving || m.SourceError.File == "" || !strings.Contains(m.SourceError.Message, "the file cannot be read") {
+			t.Errorf("the metadata of %s has the trouble %+v", object, m.SourceError)
 		}
 	}
 	b.must(os.Remove(b.path("none.lua")))
 	b.save("none.lua", returns("mended"))
 	b.expect("none", "mended")
-	b.until("the trouble is over", func() bool { return b.troubleOf("none").Kind == "" })
+	b.until("the trouble is over", func() bool { return b.storedError("none").Kind == "" })
 }
 
 // TestStartWithAForeignObject: an object of which storage takes no change of this
@@ -275,8 +275,8 @@ func TestStartWithAForeignObject(t *testing.T) {
 	b.start()
 	b.expect("good", "good")
 	b.expect("a", "one")
-	if m := b.told("a"); m.Trouble == nil || m.Trouble.Serving != 1 || !strings.Contains(m.Trouble.Message, "belongs to others") {
-		t.Errorf("the metadata is %+v, with the trouble %+v", m, m.Trouble)
+	if m := b.told("a"); m.SourceError == nil || m.SourceError.Serving != 1 || !strings.Contains(m.SourceError.Message, "belongs to others") {
+		t.Errorf("the metadata is %+v, with the trouble %+v", m, m.SourceError)
 	}
 }
 
@@ -290,7 +290,7 @@ func TestStartWithoutStorage(t *testing.T) {
 	b.before.Store(&full)
 	b.start()
 	b.withheld("a")
-	if got := b.troubleOf("b"); !strings.Contains(got.Message, "disk is full") {
+	if got := b.storedError("b"); !strings.Contains(got.Message, "disk is full") {
 		t.Errorf("the trouble is %+v", got)
 	}
 	b.before.Store(nil)
@@ -302,7 +302,7 @@ func TestStartWithoutStorage(t *testing.T) {
 func TestPersist(t *testing.T) {
 	down := errs.New(errs.Unavailable, "", "down")
 	n := 0
-	err := Persist(t.Context(), func() error {
+	err := Retry(t.Context(), func() error {
 		if n++; n < 3 {
 			return down
 		}
@@ -313,12 +313,12 @@ func TestPersist(t *testing.T) {
 	}
 	n = 0
 	broken := errs.New(errs.Corrupt, "", "broken")
-	if err := Persist(t.Context(), func() error { n++; return broken }); !errors.Is(err, broken) || n != 1 {
+	if err := Retry(t.Context(), func() error { n++; return broken }); !errors.Is(err, broken) || n != 1 {
 		t.Errorf("%d tries, %v; want 1", n, err)
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	stop()
-	if err := Persist(ctx, func() error { return down }); !errors.Is(err, context.Canceled) {
+	if err := Retry(ctx, func() error { return down }); !errors.Is(err, context.Canceled) {
 		t.Errorf("after its context ended: %v", err)
 	}
 }

@@ -15,7 +15,7 @@ func TestNotUTF8(t *testing.T) {
 		t.Helper()
 		for _, object := range []id.Object{"a", "new", "lib_m", "lib_new"} {
 			b.until(string(object)+" is refused", func() bool {
-				got := b.troubleOf(object)
+				got := b.storedError(object)
 				return got.Kind == Refused && got.Line == 2 && got.Message == "the byte 0xe9 is not UTF-8: save the script as UTF-8"
 			})
 		}

@@ -17,7 +17,7 @@ import (
 
 // Source returns the script of an object or module, and the files that it embeds from its own folder, by name.
 func (o *Manager) Source(object id.Object) (model.Source, map[string]string, error) {
-	s, err := o.Look(object)
+	s, err := o.Lookup(object)
 	if err == nil {
 		err = s.OutOfService() // no text would read as an empty one
 	}
@@ -41,7 +41,7 @@ func split(source []byte) (script []byte, files map[string]string) {
 
 // Versions lists the versions of an object or module without their text, newest first.
 func (o *Manager) Versions(ctx context.Context, q storage.VersionsQuery) ([]storage.Version, error) {
-	if _, err := o.Look(q.Object); err != nil {
+	if _, err := o.Lookup(q.Object); err != nil {
 		return nil, err
 	}
 	return o.Store.Versions(ctx, q)
@@ -56,7 +56,7 @@ func (o *Manager) Version(ctx context.Context, object id.Object, number uint64) 
 
 // sourceVersion returns one version with its embedded files still joined to the script.
 func (o *Manager) sourceVersion(ctx context.Context, object id.Object, number uint64) (storage.Version, error) {
-	if _, err := o.Look(object); err != nil {
+	if _, err := o.Lookup(object); err != nil {
 		return storage.Version{}, err
 	}
 	v, err := o.Store.Version(ctx, object, number)
@@ -68,7 +68,7 @@ func (o *Manager) sourceVersion(ctx context.Context, object id.Object, number ui
 
 // Diff returns a unified diff between two versions. If newest is 0, it compares with the latest version.
 func (o *Manager) Diff(ctx context.Context, object id.Object, oldest, newest uint64) ([]byte, error) {
-	s, err := o.Look(object)
+	s, err := o.Lookup(object)
 	if err != nil {
 		return nil, err
 	}

@@ -32,11 +32,11 @@ func (o *Manager) Watch(ctx context.Context) (end func()) {
 	o.watching, o.began = true, time.Now()
 	all.Go(func() {
 		o.Folder.Watch(ctx, func(paths []string) {
-			all.Go(func() { o.takeIn(ctx, paths); o.relink(ctx) })
+			all.Go(func() { o.syncChanges(ctx, paths); o.relink(ctx) })
 		})
 	})
 	asking, stopAsking := context.WithCancel(context.WithoutCancel(ctx)) // calls go on after ctx, and need names
-	all.Go(func() { o.askSites(asking) })
+	all.Go(func() { o.resolveSites(asking) })
 	if o.Registry != nil {
 		all.Go(func() { o.follow(ctx) })
 		all.Go(func() { o.adoptAll(ctx) })
@@ -48,9 +48,9 @@ func (o *Manager) Watch(ctx context.Context) (end func()) {
 	}
 }
 
-// takeIn brings objects in line with files that have changed together. Modules come first, so that no
+// syncChanges brings objects in line with files that have changed together. Modules come first, so that no
 // new script runs with an old one. Then come the scripts, and last what was removed: a script may have moved.
-func (o *Manager) takeIn(ctx context.Context, paths []string) {
+func (o *Manager) syncChanges(ctx context.Context, paths []string) {
 	var modules, gone []string
 	scripts := map[id.Object][]string{}
 	for _, path := range paths {
@@ -70,13 +70,13 @@ func (o *Manager) takeIn(ctx context.Context, paths []string) {
 	for _, path := range o.inOrder(modules) {
 		o.changed(ctx, path)
 	}
-	_ = together(ctx, slices.Collect(maps.Keys(scripts)), func(ctx context.Context, object id.Object) error { // the error is that of ctx
+	_ = forEachParallel(ctx, slices.Collect(maps.Keys(scripts)), func(ctx context.Context, object id.Object) error { // the error is that of ctx
 		for _, path := range o.sortTwins(ctx, object, scripts[object]) {
 			o.changed(ctx, path)
 		}
 		return nil
 	})
-	_ = together(ctx, gone, func(ctx context.Context, path string) error { o.changed(ctx, path); return nil })
+	_ = forEachParallel(ctx, gone, func(ctx context.Context, path string) error { o.changed(ctx, path); return nil })
 }
 
 // sortTwins puts the script first that an object keeps if there are several: the one that holds its newest version,
@@ -100,8 +100,8 @@ func (o *Manager) sortTwins(ctx context.Context, object id.Object, paths []strin
 	return paths
 }
 
-// together does something for all, some of them at a time.
-func together[T any](ctx context.Context, all []T, do func(context.Context, T) error) error {
+// forEachParallel does something for all, some of them at a time.
+func forEachParallel[T any](ctx context.Context, all []T, do func(context.Context, T) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(loaders)
 	for _, one := range all {
@@ -150,7 +150,7 @@ func (o *Manager) inOrder(paths []string) (sorted []string) {
 // changed brings an object in line with its file as that is now, after the texts that it embeds from lib/.
 func (o *Manager) changed(ctx context.Context, path string) {
 	if lacking := o.changedWith(ctx, path, false); len(lacking) > 0 {
-		o.takeTexts(ctx, lacking)
+		o.loadSharedTexts(ctx, lacking)
 		o.changedWith(ctx, path, true)
 	}
 }
@@ -159,9 +159,9 @@ func (o *Manager) changed(ctx context.Context, path string) {
 // nothing: whoever changes a module must hold no lock.
 func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacking []string) {
 	object, module, _ := scriptdir.Name(path)
-	at := place{object, module, path}
+	at := location{object, module, path}
 	defer o.lock(at)()
-	if o.free(object) != nil {
+	if o.checkNotImporting(object) != nil {
 		o.Folder.Again(path, retryPause)
 		return nil
 	}
@@ -174,13 +174,13 @@ func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacki
 	}
 	info, err := o.info(ctx, object)
 	if err == nil {
-		err = persist(ctx, o.patient, func() error { return o.bring(ctx, at, file, unread, info) })
+		err = retryUntil(ctx, o.patient, func() error { return o.syncScript(ctx, at, file, unread, info) })
 	}
 	if unread == nil {
 		o.sawFile(object)
 	}
 	if err != nil && ctx.Err() == nil {
-		o.withhold(ctx, at, file, info, err)
+		o.reportSyncError(ctx, at, file, info, err)
 	}
 	if err != nil {
 		o.Folder.Again(path, retryPause)
@@ -188,9 +188,9 @@ func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacki
 	return nil
 }
 
-// bring brings an object in line with what was read of its file, or with an error.
-func (o *Manager) bring(ctx context.Context, at place, file scriptdir.Script, unread error, info storage.ObjectInfo) error {
-	_, unknown := o.Look(at.object)
+// syncScript brings an object in line with what was read of its file, or with an error.
+func (o *Manager) syncScript(ctx context.Context, at location, file scriptdir.Script, unread error, info storage.ObjectInfo) error {
+	_, unknown := o.Lookup(at.object)
 	switch {
 	case unread == nil:
 		return o.reconcile(ctx, at, &file, info)
@@ -200,7 +200,7 @@ func (o *Manager) bring(ctx context.Context, at place, file scriptdir.Script, un
 		if info.Hash == "" {
 			return nil
 		}
-		_, err := o.keep(ctx, at, nil, info, unread)
+		_, err := o.serveLastGood(ctx, at, nil, info, unread)
 		return err
 	case unknown != nil && info.Hash == "" && at.module == "": // whoever names a module learns what is wrong
 		o.Log.Warn("script is left out", "path", at.path, "error", unread)
@@ -209,19 +209,19 @@ func (o *Manager) bring(ctx context.Context, at place, file scriptdir.Script, un
 	return o.refuse(ctx, at, nil, info, errs.New(errs.Source, "", "the file cannot be read: %v", unread))
 }
 
-// withhold notes why an object is not in line with its file. The newest version that is stored serves if
+// reportSyncError notes why an object is not in line with its file. The newest version that is stored serves if
 // it can; else the object is listed, and answers that it is out of service.
-func (o *Manager) withhold(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo, why error) {
-	serving, err := o.keep(ctx, at, nil, info, why)
+func (o *Manager) reportSyncError(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo, why error) {
+	serving, err := o.serveLastGood(ctx, at, nil, info, why)
 	if err != nil {
 		o.serveError(at, nil, info, why)
 	}
-	o.trouble(ctx, at, Trouble{Kind: Pending, File: at.path, Message: why.Error(), Hash: file.Hash, Serving: serving})
+	o.reportError(ctx, at, SourceError{Kind: Pending, File: at.path, Message: why.Error(), Hash: file.Hash, Serving: serving})
 }
 
 // claim gives an object to the script of a path, unless there is the one that it has. If that goes,
 // another one that waited has its turn.
-func (o *Manager) claim(at place, there bool) bool {
+func (o *Manager) claim(at location, there bool) bool {
 	owner := o.PathOf(at.object)
 	if owner != "" && owner != at.path && (!there || o.Folder.Has(owner)) {
 		if there {

@@ -34,16 +34,16 @@ type Options struct {
 	To       []string          // mail addresses and URLs
 	Outgoing outgoing.Settings // with which mails are sent
 	File     string            // keeps what was told while the station is off
-	// Look says whether all is well, and what the other stations know that have alerts and answer.
-	Look func(ctx context.Context) (health.Summary, map[id.Station]Memory)
-	Log  *slog.Logger
+	// Summarize says whether all is well, and what the other stations know that have alerts and answer.
+	Summarize func(ctx context.Context) (health.Summary, map[id.Station]Memory)
+	Log       *slog.Logger
 }
 
 // Alerts tells people how all is. In a cluster the first of the stations that answer does so, for all.
 type Alerts struct {
 	Options
-	tells time.Time // since when this station tells; zero if another one does
-	retry time.Time // no alert is sent before this time; see rejectedPause
+	notifyingSince time.Time // since when this station tells; zero if another one does
+	retry          time.Time // no alert is sent before this time; see rejectedPause
 
 	sending  sync.WaitGroup // of messages to all
 	outdated func()         // ends the attempts to send the last message; nil before the first one
@@ -76,7 +76,7 @@ func (a *Alerts) Memory() Memory {
 func (a *Alerts) Run(ctx context.Context) {
 	defer a.sending.Wait()
 	for ctx.Err() == nil {
-		a.look(ctx)
+		a.check(ctx)
 		select {
 		case <-ctx.Done():
 		case <-time.After(Every):
@@ -84,8 +84,8 @@ func (a *Alerts) Run(ctx context.Context) {
 	}
 }
 
-func (a *Alerts) look(ctx context.Context) {
-	summary, others := a.Look(ctx)
+func (a *Alerts) check(ctx context.Context) {
+	summary, others := a.Summarize(ctx)
 	now, memory := time.Now(), a.Memory()
 	first := true
 	for station, other := range others {
@@ -96,23 +96,23 @@ func (a *Alerts) look(ctx context.Context) {
 	}
 	switch {
 	case !first:
-		a.tells = time.Time{}
-		a.keep(memory)
+		a.notifyingSince = time.Time{}
+		a.store(memory)
 		return
-	case a.tells.IsZero():
-		a.tells = now
+	case a.notifyingSince.IsZero():
+		a.notifyingSince = now
 	}
-	next, news := memory.judge(now, &summary)
-	if news != nil && now.Sub(a.tells) >= takeover && !now.Before(a.retry) && a.deliver(ctx, news) {
+	next, news := memory.evaluate(now, &summary)
+	if news != nil && now.Sub(a.notifyingSince) >= takeover && !now.Before(a.retry) && a.deliver(ctx, news) {
 		next = next.after(news, now)
 	}
-	a.keep(next)
+	a.store(next)
 }
 
-// keep notes what is known now, and writes it to disk if people have heard something.
-func (a *Alerts) keep(next Memory) {
+// store notes what is known now, and writes it to disk if people have heard something.
+func (a *Alerts) store(next Memory) {
 	a.mu.Lock()
-	same := a.memory.toldSame(next)
+	same := a.memory.sameNotifications(next)
 	a.memory = next
 	a.mu.Unlock()
 	if same {

@@ -138,7 +138,7 @@ func (w *world) start(station id.Station) {
 	a := New(Options{
 		Station: station, To: w.to, Outgoing: outgoing.Settings{SMTP: w.in.smtp, MailFrom: "station@example.com"},
 		File: filepath.Join(w.dir, string(station)), Log: slog.New(slog.NewTextHandler(&w.log, nil)),
-		Look: func(context.Context) (health.Summary, map[id.Station]Memory) {
+		Summarize: func(context.Context) (health.Summary, map[id.Station]Memory) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			others := map[id.Station]Memory{}

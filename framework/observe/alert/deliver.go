@@ -39,7 +39,7 @@ func (a *Alerts) deliver(ctx context.Context, m *message) (got bool) {
 	results := make(chan outcome, len(a.To))
 	unique := id.NewRequest()
 	for _, to := range a.To {
-		a.sending.Go(func() { results <- a.insist(ctx, to, m, unique) })
+		a.sending.Go(func() { results <- a.sendWithRetries(ctx, to, m, unique) })
 	}
 	allRejected := true
 	for range a.To {
@@ -55,25 +55,25 @@ func (a *Alerts) deliver(ctx context.Context, m *message) (got bool) {
 	return false
 }
 
-// insist sends a message until it is taken, a few times at most.
-func (a *Alerts) insist(ctx context.Context, to string, m *message, unique string) outcome {
+// sendWithRetries sends a message until it is taken, a few times at most.
+func (a *Alerts) sendWithRetries(ctx context.Context, to string, m *message, unique string) outcome {
 	for i := 0; ; i++ {
 		again, after, err := a.send(ctx, to, m, unique)
 		switch {
 		case err == nil:
-			a.Log.Info("an alert was sent", "to", Hide(to), "alert", m.title)
+			a.Log.Info("an alert was sent", "to", Redact(to), "alert", m.title)
 			return delivered
 		case ctx.Err() != nil:
 			return failed
 		case !again || i == len(pauses):
-			a.Log.Error("an alert was not delivered", "to", Hide(to), "alert", m.title, "error", err)
+			a.Log.Error("an alert was not delivered", "to", Redact(to), "alert", m.title, "error", err)
 			if again {
 				return failed
 			}
 			return rejected
 		}
 		wait := min(max(pauses[i], after), pauses[len(pauses)-1]) // capped, because health checks pause until deliver returns
-		a.Log.Warn("an alert was not delivered yet; trying again", "to", Hide(to), "wait", wait, "error", err)
+		a.Log.Warn("an alert was not delivered yet; trying again", "to", Redact(to), "wait", wait, "error", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(wait):
@@ -121,8 +121,8 @@ func (a *Alerts) send(ctx context.Context, to string, m *message, unique string)
 // IsURL reports whether alerts to an address are HTTP requests, and not mails.
 func IsURL(to string) bool { return strings.Contains(to, "://") }
 
-// Hide gives an address without what is secret: whoever knows the URL of a webhook can write there.
-func Hide(to string) string {
+// Redact gives an address without what is secret: whoever knows the URL of a webhook can write there.
+func Redact(to string) string {
 	if !IsURL(to) {
 		return to
 	}

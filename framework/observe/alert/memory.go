@@ -22,13 +22,13 @@ const (
 type Memory struct {
 	Judged   time.Time          `json:"judged"`           // when somebody looked last; the Memory in which it is latest counts
 	Alarmed  time.Time          `json:"alarmed,omitzero"` // when people heard last that something is bad; zero if they think that all is well
-	Troubles map[string]trouble `json:"troubles"`         // by kind and subject
+	Problems map[string]problem `json:"troubles"`         // by kind and subject
 }
 
-type trouble struct {
-	Since time.Time `json:"since"`
-	Seen  time.Time `json:"seen"` // last
-	Told  bool      `json:"told"`
+type problem struct {
+	Since    time.Time `json:"since"`
+	Seen     time.Time `json:"seen"` // last
+	Notified bool      `json:"told"`
 }
 
 // message is what people get.
@@ -39,9 +39,9 @@ type message struct {
 
 func keyOf(r *health.Reason) string { return string(r.Kind) + " " + health.Subject(r) }
 
-// judge gives what is known at a time when all is like that, and what people should hear, if anything.
-func (m Memory) judge(now time.Time, s *health.Summary) (next Memory, news *message) {
-	next = Memory{Judged: now, Alarmed: m.Alarmed, Troubles: map[string]trouble{}}
+// evaluate gives what is known at a time when all is like that, and what people should hear, if anything.
+func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *message) {
+	next = Memory{Judged: now, Alarmed: m.Alarmed, Problems: map[string]problem{}}
 	if !now.After(m.Judged) { // a station whose clock is ahead has looked before
 		next.Judged = m.Judged.Add(time.Nanosecond)
 	}
@@ -52,26 +52,26 @@ func (m Memory) judge(now time.Time, s *health.Summary) (next Memory, news *mess
 			rest = append(rest, r)
 			continue
 		}
-		t, known := m.Troubles[keyOf(&r)]
-		if !known || blind && !t.Told {
+		t, known := m.Problems[keyOf(&r)]
+		if !known || blind && !t.Notified {
 			t.Since = now
 		}
 		t.Seen = now
-		t.Told = t.Told || s.Others > 0 && m.toldOf(r.Kind) // which ones are listed changes all the time
-		next.Troubles[keyOf(&r)] = t
-		if !t.Told && now.Sub(t.Since) >= lasting {
+		t.Notified = t.Notified || s.Others > 0 && m.notifiedOf(r.Kind) // which ones are listed changes all the time
+		next.Problems[keyOf(&r)] = t
+		if !t.Notified && now.Sub(t.Since) >= lasting {
 			fresh = append(fresh, r)
 		}
 	}
-	for key, t := range m.Troubles {
-		if _, bad := next.Troubles[key]; bad || !t.Told {
+	for key, t := range m.Problems {
+		if _, bad := next.Problems[key]; bad || !t.Notified {
 			continue
 		}
 		if blind {
 			t.Seen = now
 		}
 		if now.Sub(t.Seen) < calm {
-			next.Troubles[key] = t
+			next.Problems[key] = t
 		}
 	}
 	switch {
@@ -86,7 +86,7 @@ func (m Memory) judge(now time.Time, s *health.Summary) (next Memory, news *mess
 		for i := range fresh {
 			news.about = append(news.about, keyOf(&fresh[i]))
 		}
-	case !m.Alarmed.IsZero() && len(next.Troubles) == 0:
+	case !m.Alarmed.IsZero() && len(next.Problems) == 0:
 		news = &message{title: "Resolved: no critical problems remain."}
 		if len(rest) > 0 {
 			news.text = "Remaining warnings:\n" + list(rest, 0)
@@ -97,11 +97,11 @@ func (m Memory) judge(now time.Time, s *health.Summary) (next Memory, news *mess
 
 // after gives what is known once people have got a message.
 func (m Memory) after(news *message, now time.Time) Memory {
-	m.Troubles = maps.Clone(m.Troubles)
+	m.Problems = maps.Clone(m.Problems)
 	for _, key := range news.about {
-		t := m.Troubles[key]
-		t.Told = true
-		m.Troubles[key] = t
+		t := m.Problems[key]
+		t.Notified = true
+		m.Problems[key] = t
 	}
 	if m.Alarmed = now; len(news.about) == 0 {
 		m.Alarmed = time.Time{}
@@ -109,15 +109,15 @@ func (m Memory) after(news *message, now time.Time) Memory {
 	return m
 }
 
-// toldSame reports whether people have heard the same.
-func (m Memory) toldSame(other Memory) bool {
+// sameNotifications reports whether people have heard the same.
+func (m Memory) sameNotifications(other Memory) bool {
 	return m.Alarmed.Equal(other.Alarmed) && maps.Equal(m.told(), other.told())
 }
 
-// toldOf reports whether people have heard of something of that kind that is not over.
-func (m Memory) toldOf(kind health.ReasonKind) bool {
-	for key, t := range m.Troubles {
-		if t.Told && strings.HasPrefix(key, string(kind)+" ") {
+// notifiedOf reports whether people have heard of something of that kind that is not over.
+func (m Memory) notifiedOf(kind health.ReasonKind) bool {
+	for key, t := range m.Problems {
+		if t.Notified && strings.HasPrefix(key, string(kind)+" ") {
 			return true
 		}
 	}
@@ -126,23 +126,23 @@ func (m Memory) toldOf(kind health.ReasonKind) bool {
 
 func (m Memory) told() map[string]bool {
 	all := map[string]bool{}
-	for key, t := range m.Troubles {
-		if t.Told {
+	for key, t := range m.Problems {
+		if t.Notified {
 			all[key] = true
 		}
 	}
 	return all
 }
 
-// mostListed is how many reasons a message has.
-const mostListed = 10
+// maxListed is how many reasons a message has.
+const maxListed = 10
 
 func list(reasons []health.Reason, others int) string {
 	var b strings.Builder
-	for i := range reasons[:min(len(reasons), mostListed)] {
+	for i := range reasons[:min(len(reasons), maxListed)] {
 		fmt.Fprintf(&b, "- %s\n", reasons[i].Text())
 	}
-	if more := len(reasons) + others - mostListed; more > 0 {
+	if more := len(reasons) + others - maxListed; more > 0 {
 		fmt.Fprintf(&b, "- and %d more: run \"station health\"\n", more)
 	}
 	return b.String()

@@ -19,10 +19,10 @@ func Of(list []pluginhost.Status, registry plugin.Health) Health {
 			continue
 		}
 		if p.Spec.Kind == plugin.Cluster {
-			registry = plugin.Health{Problem: unwell(p)}
+			registry = plugin.Health{Problem: describeUnhealthy(p)}
 			continue
 		}
-		plugins = append(plugins, unwell(p))
+		plugins = append(plugins, describeUnhealthy(p))
 		if p.Spec.Kind == plugin.Storage {
 			store = append(store, "It takes no changes while its plugin is "+state(p)+".")
 		}
@@ -38,8 +38,8 @@ func Of(list []pluginhost.Status, registry plugin.Health) Health {
 	return health
 }
 
-// unwell says of a plugin what is wrong with it, and how often that has been so.
-func unwell(p *pluginhost.Status) string {
+// describeUnhealthy says of a plugin what is wrong with it, and how often that has been so.
+func describeUnhealthy(p *pluginhost.Status) string {
 	times := ""
 	switch p.Restarts {
 	case 0:

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// mostReasons is how many reasons a Summary lists.
-const mostReasons = 100
+// maxReasons is how many reasons a Summary lists.
+const maxReasons = 100
 
 // phrases say what is not well, the worst first: with the name of the one object or station that it is about, or the number of several.
 var phrases = []struct {
@@ -29,8 +29,8 @@ var phrases = []struct {
 	{ReasonProcessors, "CPU usage on %s is high", "CPU usage on %d stations is high"},
 }
 
-// mostPhrases is how many a sentence has.
-const mostPhrases = 3
+// maxPhrases is how many a sentence has.
+const maxPhrases = 3
 
 // Summarize puts the reasons of all stations in their order, and makes a sentence of them.
 func Summarize(reasons []Reason) Summary {
@@ -49,7 +49,7 @@ func Summarize(reasons []Reason) Summary {
 	if len(reasons) == 0 {
 		return Summary{Grade: Well, Sentence: "No problems found."}
 	}
-	listed := min(len(reasons), mostReasons)
+	listed := min(len(reasons), maxReasons)
 	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}
 }
 
@@ -59,7 +59,7 @@ func Subject(r *Reason) string {
 }
 
 func worse(a, b Reason) int {
-	return cmp.Or(-cmp.Compare(rank(a.Grade), rank(b.Grade)), cmp.Compare(place(a.Kind), place(b.Kind)), -cmp.Compare(a.Weight, b.Weight),
+	return cmp.Or(-cmp.Compare(rank(a.Grade), rank(b.Grade)), cmp.Compare(kindRank(a.Kind), kindRank(b.Kind)), -cmp.Compare(a.Weight, b.Weight),
 		cmp.Compare(a.Object, b.Object), cmp.Compare(a.Station, b.Station))
 }
 
@@ -67,7 +67,7 @@ func rank(g Grade) int {
 	return slices.Index([]Grade{Well, Warning, Bad}, g)
 }
 
-func place(kind ReasonKind) int {
+func kindRank(kind ReasonKind) int {
 	for i := range phrases {
 		if phrases[i].kind == kind {
 			return i
@@ -88,8 +88,8 @@ func Sentence(reasons []Reason) string {
 		}
 	}
 	var parts []string
-	for _, kind := range kinds[:min(len(kinds), mostPhrases)] {
-		at := place(kind)
+	for _, kind := range kinds[:min(len(kinds), maxPhrases)] {
+		at := kindRank(kind)
 		switch {
 		case at == len(phrases): // a newer station has noticed it
 			parts = append(parts, "there is a problem with "+name[kind])
@@ -99,7 +99,7 @@ func Sentence(reasons []Reason) string {
 			parts = append(parts, fmt.Sprintf(phrases[at].many, count[kind]))
 		}
 	}
-	if len(kinds) > mostPhrases {
+	if len(kinds) > maxPhrases {
 		parts = append(parts, "more is wrong")
 	}
 	text := parts[0]

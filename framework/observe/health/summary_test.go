@@ -36,12 +36,12 @@ func TestSentence(t *testing.T) {
 			t.Errorf("%s: %s\nwant %s: %s", s.Grade, s.Sentence, c.grade, c.want)
 		}
 	}
-	many := make([]Reason, mostReasons+7)
+	many := make([]Reason, maxReasons+7)
 	for i := range many {
 		many[i] = about(ReasonErrors, Bad, id.Object(strings.Repeat("o", i+1)), "s1")
 		many[i].Weight = uint64(i)
 	}
-	if s := Summarize(many); len(s.Reasons) != mostReasons || s.Others != 7 || s.Reasons[0].Weight != mostReasons+6 || s.Sentence != "107 objects have errors." {
+	if s := Summarize(many); len(s.Reasons) != maxReasons || s.Others != 7 || s.Reasons[0].Weight != maxReasons+6 || s.Sentence != "107 objects have errors." {
 		t.Errorf("%d reasons, %d others, the first %+v: %s", len(s.Reasons), s.Others, s.Reasons[0], s.Sentence)
 	}
 }

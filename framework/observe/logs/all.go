@@ -10,15 +10,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// place is a place in the order of time, and the cursor that says it.
-type place struct {
+// cursor is a place in the order of time, and the cursor that says it.
+type cursor struct {
 	micro uint64 // microseconds since 1970
 	given uint64 // entries of that time that were given
 }
 
-func (p place) String() string { return fmt.Sprintf("%d.%d", p.micro, p.given) }
+func (p cursor) String() string { return fmt.Sprintf("%d.%d", p.micro, p.given) }
 
-func parsePlace(s string) (p place, err error) {
+func parseCursor(s string) (p cursor, err error) {
 	if _, err := fmt.Sscanf(s, "%d.%d", &p.micro, &p.given); err != nil || p.String() != s || p.micro > 1<<61 {
 		return p, errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of the logs of all objects.", s)
 	}
@@ -36,10 +36,10 @@ func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (Page, error) {
 		return Page{}, err
 	}
 	logs := storage.LogsQuery{Since: q.Since, Until: q.Until, Oldest: q.Oldest, Limit: 1}
-	var from place
+	var from cursor
 	if q.Cursor != "" {
 		var err error
-		if from, err = parsePlace(q.Cursor); err != nil {
+		if from, err = parseCursor(q.Cursor); err != nil {
 			return Page{}, err
 		}
 		if q.Oldest {
@@ -48,14 +48,14 @@ func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (Page, error) {
 			logs.Until = time.UnixMicro(int64(from.micro) + 1)
 		}
 	}
-	leave, err := r.enter(ctx)
+	leave, err := r.acquire(ctx)
 	if err != nil {
 		return Page{}, err
 	}
 	defer leave()
-	m := &merge{store: r.store, most: q.Limit}
+	m := &merge{store: r.store, limit: q.Limit}
 	if !q.Oldest {
-		m.turn = math.MaxUint64
+		m.orderMask = math.MaxUint64
 	}
 	if err := m.open(ctx, r.objects.Logged(), logs); err != nil {
 		return Page{}, err

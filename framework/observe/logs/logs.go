@@ -15,8 +15,8 @@ type Store interface {
 	Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error)
 }
 
-// Catalogue says which objects there are.
-type Catalogue interface {
+// Objects says which objects there are.
+type Objects interface {
 	Logged() []id.Object           // all that have a log: objects in service, and modules
 	HasLog(object id.Object) error // errs.NotFound, or errs.Invalid for what is no id
 }
@@ -24,7 +24,7 @@ type Catalogue interface {
 // Reader reads the logs of a station. Its methods may run at the same time.
 type Reader struct {
 	store   Store
-	objects Catalogue
+	objects Objects
 	reads   chan struct{} // held while logs are read
 }
 
@@ -32,7 +32,7 @@ type Reader struct {
 const maxReads = 16
 
 // New gives a Reader.
-func New(store Store, objects Catalogue) *Reader {
+func New(store Store, objects Objects) *Reader {
 	return &Reader{store: store, objects: objects, reads: make(chan struct{}, maxReads)}
 }
 
@@ -57,8 +57,8 @@ func entries(list []storage.Entry) []Entry {
 	return all
 }
 
-// enter waits until a page may be read; leave lets the next one begin.
-func (r *Reader) enter(ctx context.Context) (leave func(), err error) {
+// acquire waits until a page may be read; leave lets the next one begin.
+func (r *Reader) acquire(ctx context.Context) (leave func(), err error) {
 	select {
 	case r.reads <- struct{}{}:
 		return func() { <-r.reads }, nil

@@ -16,10 +16,10 @@ import (
 // merge reads several logs as one, in the order of time. Entries of one log keep their order: one that comes later with an earlier
 // time counts as of the time of the entry before it.
 type merge struct {
-	store Store
-	turn  uint64                 // 0 for the oldest entry first; all bits for the newest, as the highest time is the lowest rank then
-	most  int                    // entries that are read of a log at once
-	logs  *btree.BTreeG[*oneLog] // that are not at their end, by the ranks of their next entries
+	store     Store
+	orderMask uint64                 // 0 for the oldest entry first; all bits for the newest, as the highest time is the lowest rank then
+	limit     int                    // entries that are read of a log at once
+	logs      *btree.BTreeG[*oneLog] // that are not at their end, by the ranks of their next entries
 }
 
 // oneLog is a log that is being read.
@@ -27,7 +27,7 @@ type oneLog struct {
 	q       storage.LogsQuery // for entries
 	entries []storage.Entry   // read and not given yet; they are read if there are none
 	after   string            // cursor of what follows them
-	next    uint64            // rank of the next entry: its time in microseconds, turned round by merge.turn
+	next    uint64            // rank of the next entry: its time in microseconds, turned round by merge.orderMask
 }
 
 const (
@@ -84,12 +84,12 @@ func (m *merge) read(ctx context.Context, l *oneLog) error {
 
 // put puts a log where its next entry belongs.
 func (m *merge) put(l *oneLog) {
-	l.next = max(l.next, micro(l.entries[0].Time)^m.turn)
+	l.next = max(l.next, micro(l.entries[0].Time)^m.orderMask)
 	m.logs.Set(l)
 }
 
-// take gives the next entry; ok is false if it had to be read first.
-func (m *merge) take(ctx context.Context) (e Entry, ok bool, err error) {
+// next gives the next entry; ok is false if it had to be read first.
+func (m *merge) next(ctx context.Context) (e Entry, ok bool, err error) {
 	l, _ := m.logs.PopMin()
 	if ok = len(l.entries) > 0; ok {
 		e = Entry{Object: l.q.Object, Entry: l.entries[0]}
@@ -101,32 +101,32 @@ func (m *merge) take(ctx context.Context) (e Entry, ok bool, err error) {
 		}
 		l.q.Cursor = l.after
 	}
-	l.q.Limit = min(2*l.q.Limit, m.most) // so what is read and not given is no more than what was given
+	l.q.Limit = min(2*l.q.Limit, m.limit) // so what is read and not given is no more than what was given
 	return e, ok, m.read(ctx, l)
 }
 
 // A page ends after so much work, also if nothing was found.
 const (
-	mostLooked = 100_000 // entries
-	mostBytes  = 4 << 20 // of entries that were found
-	mostTime   = time.Second
+	maxScanned = 100_000 // entries
+	maxBytes   = 4 << 20 // of entries that were found
+	maxTime    = time.Second
 )
 
 // page gives entries behind a place that pass the filter of q. Next is empty if no others follow.
-func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from place) (page Page, err error) {
+func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from cursor) (page Page, err error) {
 	filter, began, size := storage.NewLogFilter(q), time.Now(), 0
-	at := place{micro: from.micro}
+	at := cursor{micro: from.micro}
 	for {
 		l, some := m.logs.Min()
 		if !some {
 			page.Next = ""
 			return page, nil
 		}
-		if page.Scanned > 0 && (len(page.Entries) >= q.Limit || page.Scanned >= mostLooked || size >= mostBytes || page.Scanned%256 == 0 && time.Since(began) > mostTime) {
+		if page.Scanned > 0 && (len(page.Entries) >= q.Limit || page.Scanned >= maxScanned || size >= maxBytes || page.Scanned%256 == 0 && time.Since(began) > maxTime) {
 			return page, nil
 		}
-		when := l.next ^ m.turn
-		e, ok, err := m.take(ctx)
+		when := l.next ^ m.orderMask
+		e, ok, err := m.next(ctx)
 		if err != nil {
 			return Page{}, err
 		}
@@ -134,7 +134,7 @@ func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from place) (pag
 			continue
 		}
 		if when != at.micro {
-			at = place{micro: when}
+			at = cursor{micro: when}
 		}
 		if at.given++; at.micro == from.micro && at.given <= from.given {
 			continue

@@ -58,7 +58,7 @@ func (l *loader) station(body *hclsyntax.Body) {
 			s.Value = "(hidden)"
 		}
 		if o.Name == "alerts" {
-			s.Value = plugin.ListText(hideEach(c.Alerts))
+			s.Value = plugin.ListText(redactEach(c.Alerts))
 		}
 		c.Settings = append(c.Settings, s)
 	}
@@ -106,10 +106,10 @@ func (b *block) alerts() []string {
 	return list
 }
 
-func hideEach(alerts []string) []string {
+func redactEach(alerts []string) []string {
 	shown := make([]string, len(alerts))
 	for i, to := range alerts {
-		shown[i] = alert.Hide(to)
+		shown[i] = alert.Redact(to)
 	}
 	return shown
 }

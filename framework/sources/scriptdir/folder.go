@@ -139,10 +139,10 @@ func (f *Folder) Has(name string) bool {
 // All gives the paths of all scripts, to be read at once. If one was written right before, it waits for Quiet.
 func (f *Folder) All() ([]string, error) {
 	f.sweep()
-	err := f.look()
-	if wait := f.unrest(); err == nil && wait > 0 {
+	err := f.scan()
+	if wait := f.settleDelay(); err == nil && wait > 0 {
 		time.Sleep(wait)
-		err = f.look()
+		err = f.scan()
 	}
 	if err != nil {
 		return nil, fmt.Errorf("scripts folder %s: %w", f.path, err)
@@ -185,8 +185,8 @@ func (f *Folder) Forget(name string) {
 	}
 }
 
-// unrest is for how long a script has yet to be left alone. A write in the future says nothing.
-func (f *Folder) unrest() (wait time.Duration) {
+// settleDelay is for how long a script has yet to be left alone. A write in the future says nothing.
+func (f *Folder) settleDelay() (wait time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, s := range f.files {
@@ -240,7 +240,7 @@ func (f *Folder) Read(name string) (Script, error) {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.files[name] == nil || len(s.Text) == 0 || !f.rested(all) {
+	if f.files[name] == nil || len(s.Text) == 0 || !f.isSettled(all) {
 		return Script{}, fmt.Errorf("%s: %w", name, ErrChanging)
 	}
 	f.embed(name, parts)

@@ -118,7 +118,7 @@ func TestUndo(t *testing.T) {
 func TestReplaceRacingASave(t *testing.T) {
 	dir := t.TempDir()
 	f := listed(t, dir)
-	path, aside := filepath.Join(dir, "a.lua"), filepath.Join(dir, "a.lua~")
+	path, staged := filepath.Join(dir, "a.lua"), filepath.Join(dir, "a.lua~")
 	write := func(path, text string) {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {
 			t.Error(err)
@@ -133,13 +133,13 @@ func TestReplaceRacingASave(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		write(aside, "saved")
+		write(staged, "saved")
 		saved := make(chan error, 1)
 		go func() {
 			for range i % 50 * 200 { // some time, from none to as much as a replacement takes
 				runtime.Gosched()
 			}
-			saved <- os.Rename(aside, path)
+			saved <- os.Rename(staged, path)
 		}()
 		err := f.Replace("a.lua", old, []byte("new"))
 		if err == nil {

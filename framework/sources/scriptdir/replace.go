@@ -64,10 +64,10 @@ func (f *Folder) change(name string, old, text []byte) (*Change, error) {
 	if err := c.root.MkdirAll(path.Dir(name), 0o755); err != nil {
 		return nil, err
 	}
-	if err := writeAside(c.root, draftOf(name), text, c.mode); err != nil {
+	if err := writeStaged(c.root, draftOf(name), text, c.mode); err != nil {
 		return nil, err
 	}
-	if err := f.enter(c.root, name, old); err != nil {
+	if err := f.replaceWithStaged(c.root, name, old); err != nil {
 		return nil, errors.Join(err, c.Keep())
 	}
 	if err := syncFolder(c.root, path.Dir(name)); err != nil {
@@ -94,27 +94,27 @@ func (c *Change) Undo() error {
 }
 
 func (c *Change) restore() error {
-	aside := draftOf(c.name)
-	if _, err := c.root.Lstat(aside); errors.Is(err, fs.ErrNotExist) { // the file system cannot exchange two files
-		if err := writeAside(c.root, aside, c.old, c.mode); err != nil {
+	staged := draftOf(c.name)
+	if _, err := c.root.Lstat(staged); errors.Is(err, fs.ErrNotExist) { // the file system cannot exchange two files
+		if err := writeStaged(c.root, staged, c.old, c.mode); err != nil {
 			return err
 		}
 	}
-	if err := c.f.enter(c.root, c.name, c.text); err != nil {
+	if err := c.f.replaceWithStaged(c.root, c.name, c.text); err != nil {
 		return err
 	}
 	return syncFolder(c.root, path.Dir(c.name))
 }
 
-// enter puts the file that lies aside into the place of one that holds a text. It may be read at once: nobody need rest
+// replaceWithStaged puts the file that lies aside into the place of one that holds a text. It may be read at once: nobody need rest
 // after what is whole.
-func (f *Folder) enter(root *os.Root, name string, old []byte) error {
-	aside := draftOf(name)
-	info, err := root.Lstat(aside)
+func (f *Folder) replaceWithStaged(root *os.Root, name string, old []byte) error {
+	staged := draftOf(name)
+	info, err := root.Lstat(staged)
 	if err != nil {
 		return err
 	}
-	if err := swap(root, name, aside, old); err != nil {
+	if err := swap(root, name, staged, old); err != nil {
 		return err
 	}
 	f.mu.Lock()
@@ -158,8 +158,8 @@ func isDraft(root *os.Root, name string) bool {
 	return err == nil
 }
 
-// writeAside makes a hidden file, durable before it gets its name. What a station that was killed left there goes.
-func writeAside(root *os.Root, name string, text []byte, mode fs.FileMode) error {
+// writeStaged makes a hidden file, durable before it gets its name. What a station that was killed left there goes.
+func writeStaged(root *os.Root, name string, text []byte, mode fs.FileMode) error {
 	if err := remove(root, name); err != nil {
 		return err
 	}
@@ -179,30 +179,30 @@ func writeAside(root *os.Root, name string, text []byte, mode fs.FileMode) error
 // is not lost: what stood there is compared once nobody can save into it by a rename any more, and goes back where it
 // is another text. Only where the file system cannot exchange two files is there a moment, between the comparison and
 // the rename, in which such a save would be lost.
-func swap(root *os.Root, name, aside string, old []byte) error {
+func swap(root *os.Root, name, staged string, old []byte) error {
 	if err := holds(root, name, old); err != nil {
 		return err
 	}
 	if old == nil {
-		return place(root, name, aside)
+		return moveIntoPlace(root, name, staged)
 	}
-	switch err := exchange(root, aside, name); {
+	switch err := exchange(root, staged, name); {
 	case errors.Is(err, errors.ErrUnsupported):
-		return root.Rename(aside, name)
+		return root.Rename(staged, name)
 	case errors.Is(err, fs.ErrNotExist): // it was removed
 		return fmt.Errorf("%s: %w", name, ErrNotReplaced)
 	case err != nil:
 		return err
 	}
-	err := holds(root, aside, old)
+	err := holds(root, staged, old)
 	if err != nil {
-		err = errors.Join(err, exchange(root, aside, name))
+		err = errors.Join(err, exchange(root, staged, name))
 	}
 	return err
 }
 
-// place gives a file a name that no other has. It may keep its old name too.
-func place(root *os.Root, name, old string) error {
+// moveIntoPlace gives a file a name that no other has. It may keep its old name too.
+func moveIntoPlace(root *os.Root, name, old string) error {
 	err := root.Link(old, name)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -256,19 +256,19 @@ func (f *Folder) Remove(name string, source []byte) error {
 }
 
 func (f *Folder) remove(name string, text []byte) error {
-	root, aside := f.opened(), draftOf(name)
+	root, staged := f.opened(), draftOf(name)
 	if err := holds(root, name, text); err != nil {
 		return err
 	}
-	if err := remove(root, aside); err != nil { // a station that was killed may have left both names to one file, which a rename would keep
+	if err := remove(root, staged); err != nil { // a station that was killed may have left both names to one file, which a rename would keep
 		return err
 	}
-	if err := root.Rename(name, aside); err != nil {
+	if err := root.Rename(name, staged); err != nil {
 		return err
 	}
-	err := holds(root, aside, text)
+	err := holds(root, staged, text)
 	if err != nil { // it was saved right before it was moved
-		err = errors.Join(err, place(root, name, aside))
+		err = errors.Join(err, moveIntoPlace(root, name, staged))
 	}
-	return errors.Join(err, remove(root, aside), syncFolder(root, path.Dir(name)))
+	return errors.Join(err, remove(root, staged), syncFolder(root, path.Dir(name)))
 }

@@ -176,7 +176,7 @@ func (f *Folder) await(script string, own, shared []string, all bool) {
 	for _, p := range shared {
 		at := stampOf(f.opened(), p)
 		f.mu.Lock()
-		f.know(p, at, !f.watched)
+		f.track(p, at, !f.watched)
 		f.mu.Unlock()
 	}
 }
@@ -199,8 +199,8 @@ func (f *Folder) knows(name string) bool {
 	return f.files[name] != nil
 }
 
-// know begins to watch a text. The caller has the lock.
-func (f *Folder) know(name string, at stamp, old bool) *file {
+// track begins to watch a text. The caller has the lock.
+func (f *Folder) track(name string, at stamp, old bool) *file {
 	s := f.files[name]
 	if s == nil {
 		s = &file{now: at, told: at, old: old}
@@ -225,15 +225,15 @@ func (f *Folder) embed(name string, parts []part) {
 	s.texts = nil
 	for _, p := range parts {
 		s.texts = append(s.texts, p.path)
-		if t := f.know(p.path, p.at, s.old); !slices.Contains(t.owners, name) {
+		if t := f.track(p.path, p.at, s.old); !slices.Contains(t.owners, name) {
 			t.owners = append(t.owners, name)
 		}
 	}
 }
 
-// rested reports whether the texts of a script are as they were when they were told. An empty one is never told.
+// isSettled reports whether the texts of a script are as they were when they were told. An empty one is never told.
 // The caller has the lock.
-func (f *Folder) rested(parts []part) bool {
+func (f *Folder) isSettled(parts []part) bool {
 	return !slices.ContainsFunc(parts, func(p part) bool {
 		s := f.files[p.path]
 		return s != nil && !p.at.equal(s.told) && (p.at.info == nil || p.at.info.Size() > 0)

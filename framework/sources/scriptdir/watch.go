@@ -41,18 +41,18 @@ const (
 // then: they were written, touched or removed. Those that changed within a short time of each other come together. What
 // they are now is for Read to say. An empty file is not told, nor is what the station wrote itself. If the system tells
 // of any change in the folder, all files are looked at: what counts is how they are. Watch ends with ctx.
-func (f *Folder) Watch(ctx context.Context, tell func(paths []string)) {
+func (f *Folder) Watch(ctx context.Context, notify func(paths []string)) {
 	if notify, err := fsnotify.NewWatcher(); err != nil {
-		f.deaf(err)
+		f.fallBackToPolling(err)
 	} else {
 		defer notify.Close() //nolint:errcheck // nobody listens any more
 		f.add = notify.Add
 		go f.listen(notify)
 	}
-	f.watch(ctx, tell)
+	f.watch(ctx, notify)
 }
 
-func (f *Folder) watch(ctx context.Context, tell func(paths []string)) {
+func (f *Folder) watch(ctx context.Context, notify func(paths []string)) {
 	f.mu.Lock()
 	f.watched = true
 	f.mu.Unlock()
@@ -72,7 +72,7 @@ func (f *Folder) watch(ctx context.Context, tell func(paths []string)) {
 		}
 		began := time.Now()
 		checkout := inCheckout(f.path)
-		err := f.look()
+		err := f.scan()
 		if err != nil && failed == nil { // not each script was removed then: a folder that is gone comes back
 			f.log.Error("the scripts folder cannot be read; what is in service stays, and changes count once it is back", "folder", f.path, "error", err)
 		}
@@ -81,7 +81,7 @@ func (f *Folder) watch(ctx context.Context, tell func(paths []string)) {
 		if !checkout {
 			var paths []string
 			if paths, next = f.changed(time.Now()); len(paths) > 0 {
-				tell(paths)
+				notify(paths)
 			}
 		}
 		took = time.Since(began)
@@ -128,19 +128,19 @@ func (f *Folder) listen(notify *fsnotify.Watcher) {
 			}
 			f.log.Debug("the system did not tell of all changes in the scripts folder", "error", err)
 		}
-		f.lookSoon()
+		f.scanSoon()
 	}
 }
 
-func (f *Folder) lookSoon() {
+func (f *Folder) scanSoon() {
 	select {
 	case f.wake <- struct{}{}:
 	default:
 	}
 }
 
-// deaf says that the system does not tell of changes, so that the looks that nobody asked for have to find them.
-func (f *Folder) deaf(why error) {
+// fallBackToPolling logs that fsnotify failed. The periodic scan finds changes from now on.
+func (f *Folder) fallBackToPolling(why error) {
 	f.add = func(string) error { return nil }
 	remedy := "mend what the error names and start the station again"
 	if errors.Is(why, syscall.ENOSPC) || errors.Is(why, syscall.EMFILE) {
@@ -154,11 +154,11 @@ func (f *Folder) Again(name string, after time.Duration) {
 	f.mu.Lock()
 	f.file(name).again = time.Now().Add(after)
 	f.mu.Unlock()
-	f.lookSoon()
+	f.scanSoon()
 }
 
-// look goes through all files and notes how they are.
-func (f *Folder) look() error {
+// scan goes through all files and notes how they are.
+func (f *Folder) scan() error {
 	another, err := f.reopen()
 	if err != nil {
 		f.mu.Lock()
@@ -171,7 +171,7 @@ func (f *Folder) look() error {
 	err = walk(f.opened(), ".", func(name string, d fs.DirEntry, err error) {
 		if err == nil && d.IsDir() { // once more if it was there: another one may have taken its place
 			if err := f.add(filepath.Join(f.path, filepath.FromSlash(name))); err != nil && !errors.Is(err, fs.ErrNotExist) {
-				f.deaf(err)
+				f.fallBackToPolling(err)
 			}
 			return
 		}
@@ -258,8 +258,8 @@ func (f *Folder) changed(now time.Time) (paths []string, next time.Time) {
 	if len(since) > 1 {
 		slices.SortFunc(since, time.Time.Compare)
 		rest = since[len(since)-1].Add(together)
-		if most := since[0].Add(longest); most.Before(rest) {
-			rest = most
+		if limit := since[0].Add(longest); limit.Before(rest) {
+			rest = limit
 		}
 	}
 	for name, s := range f.files {

@@ -326,8 +326,8 @@ func TestFolders(t *testing.T) {
 // nothing counts as removed.
 func TestAnotherFolder(t *testing.T) {
 	w := watch(t, func(f *Folder) { f.pause = 10 * time.Millisecond }, "a.lua", "b.lua")
-	aside := w.dir + ".aside"
-	w.must(os.Rename(w.dir, aside))
+	staged := w.dir + ".aside"
+	w.must(os.Rename(w.dir, staged))
 	until(t, "the missing folder is said", func() bool { return strings.Contains(w.log.String(), "cannot be read") })
 	time.Sleep(2 * Quiet)
 	if all := w.told("a.lua"); len(all) > 0 {
@@ -337,7 +337,7 @@ func TestAnotherFolder(t *testing.T) {
 	w.write("b.lua", "of the other")
 	w.expect("a.lua", "-")
 	w.expect("b.lua", "of the other")
-	w.must(os.RemoveAll(aside))
+	w.must(os.RemoveAll(staged))
 }
 
 // A link that stays in the folder is followed, one that leads out is not; either
@@ -436,7 +436,7 @@ func BenchmarkLook(b *testing.B) {
 	}
 	f := listed(b, dir)
 	for b.Loop() {
-		if err := f.look(); err != nil {
+		if err := f.scan(); err != nil {
 			b.Fatal(err)
 		}
 	}

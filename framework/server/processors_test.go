@@ -1,4 +1,4 @@
-package health
+package server
 
 import (
 	"context"
@@ -23,7 +23,7 @@ func TestProcessors(t *testing.T) {
 	half := all + 1 // of what it has at first, so that the two differ on any machine
 	runtime.GOMAXPROCS(2 * half)
 
-	p := NewProcessors()
+	p := newProcTuner()
 	ctx, end := context.WithCancel(t.Context())
 	defer end()
 	ended := make(chan struct{})

@@ -18,49 +18,49 @@ import (
 )
 
 // refuse leaves the version in service that is, since a text does not load. text is nil if the file cannot be read.
-func (o *Manager) refuse(ctx context.Context, at place, text []byte, info storage.ObjectInfo, why error) error {
-	serving, err := o.keep(ctx, at, text, info, why)
+func (o *Manager) refuse(ctx context.Context, at location, text []byte, info storage.ObjectInfo, why error) error {
+	serving, err := o.serveLastGood(ctx, at, text, info, why)
 	if err != nil {
 		return err
 	}
 	e := errs.From(why)
 	file, line, message := luahost.Place(e.Text())
-	t := Trouble{Kind: Refused, File: cmp.Or(file, at.path), Line: cmp.Or(line, e.Line), Message: message, Serving: serving}
+	t := SourceError{Kind: Refused, File: cmp.Or(file, at.path), Line: cmp.Or(line, e.Line), Message: message, Serving: serving}
 	if text != nil {
 		t.Hash = storage.Hash(text)
 	}
-	o.trouble(ctx, at, t)
+	o.reportError(ctx, at, t)
 	return nil
 }
 
-// contradict leaves an edit of an older version alone, unless it never loaded.
-func (o *Manager) contradict(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) error {
+// reportConflict leaves an edit of an older version alone, unless it never loaded.
+func (o *Manager) reportConflict(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) error {
 	if replaced, err := o.replaceBroken(ctx, at, file, info); replaced || err != nil {
 		return err
 	}
-	serving, err := o.keep(ctx, at, file.Text, info, nil)
+	serving, err := o.serveLastGood(ctx, at, file.Text, info, nil)
 	if err != nil {
 		return err
 	}
 	message := fmt.Sprintf("the file is a change of version %d, and the newest is version %d: put that one's changes into the file too and run \"station save %s %s\" where the station was started, or remove the file to have the newest version written",
 		info.Working, info.Head, at.object, o.Folder.Path(at.path))
-	o.trouble(ctx, at, Trouble{Kind: Conflict, Hash: file.Hash, File: at.path, Serving: serving, Message: message})
+	o.reportError(ctx, at, SourceError{Kind: Conflict, Hash: file.Hash, File: at.path, Serving: serving, Message: message})
 	return nil
 }
 
 // replaceBroken writes the newest version, which did not come from the file, over a text that does not load, and says
 // whether it did.
-func (o *Manager) replaceBroken(ctx context.Context, at place, file scriptdir.Script, info storage.ObjectInfo) (bool, error) {
-	if broken, err := o.keepBroken(ctx, at, file, info.Head); !broken || err != nil {
+func (o *Manager) replaceBroken(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) (bool, error) {
+	if broken, err := o.logBrokenText(ctx, at, file, info.Head); !broken || err != nil {
 		return false, err
 	}
 	return true, o.refresh(ctx, at, &file, info)
 }
 
-// keepBroken has the object's log keep what its file holds, since a version takes its place. That is done only for a text
+// logBrokenText has the object's log keep what its file holds, since a version takes its place. That is done only for a text
 // that does not load. A file in conflict is left alone: somebody may have begun to merge it.
-func (o *Manager) keepBroken(ctx context.Context, at place, file scriptdir.Script, version uint64) (broken bool, err error) {
-	if at.module != "" || o.troubleOf(at.object).Kind == Conflict {
+func (o *Manager) logBrokenText(ctx context.Context, at location, file scriptdir.Script, version uint64) (broken bool, err error) {
+	if at.module != "" || o.storedError(at.object).Kind == Conflict {
 		return false, nil
 	}
 	if _, err := o.script("", file.Text).check(); !errs.Is(err, errs.Source) {
@@ -71,35 +71,35 @@ func (o *Manager) keepBroken(ctx context.Context, at place, file scriptdir.Scrip
 		text = file.Text // which JSON has as Base64
 	}
 	message := fmt.Sprintf("%s held a text that does not load: version %d takes its place, and this entry keeps it", at.path, version)
-	err = o.note(ctx, at.object, storage.Warning, message, map[string]any{"code": "source_replaced", "path": at.path, "text": text})
+	err = o.logToObject(ctx, at.object, storage.Warning, message, map[string]any{"code": "source_replaced", "path": at.path, "text": text})
 	return err == nil, err
 }
 
-func (o *Manager) note(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
+func (o *Manager) logToObject(ctx context.Context, object id.Object, level storage.Level, message string, fields map[string]any) error {
 	text, err := json.Marshal(fields)
 	if err != nil {
 		return err
 	}
-	return o.Dispatch.Note(ctx, object, level, message, text)
+	return o.Kernel.Note(ctx, object, level, message, text)
 }
 
-// trouble notes what is wrong with an object's file, and says it once: in the station's log, and in the
+// reportError notes what is wrong with an object's file, and says it once: in the station's log, and in the
 // object's own if that can be stored.
-func (o *Manager) trouble(ctx context.Context, at place, t Trouble) {
+func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
 	t.Time = time.Now().UTC().Truncate(time.Microsecond)
 	o.mu.Lock()
-	was := o.troubles[at.object]
+	was := o.sourceErrors[at.object]
 	again := was.Kind == t.Kind && was.Hash == t.Hash && was.Message == t.Message
 	if again {
 		t.Time = was.Time
 	}
-	o.troubles[at.object] = t
+	o.sourceErrors[at.object] = t
 	o.mu.Unlock()
 	if again {
 		return
 	}
 	o.Changes.Touch(at.object)
-	log, message := o.Log.Error, map[TroubleKind]string{
+	log, message := o.Log.Error, map[SourceErrorKind]string{
 		Refused: "script does not load", Conflict: "script is in conflict", Pending: "object is out of service", Behind: "script is behind",
 	}[t.Kind]
 	if t.Kind == Pending && t.Serving > 0 {
@@ -118,48 +118,48 @@ func (o *Manager) trouble(ctx context.Context, at place, t Trouble) {
 	if t.Kind == Pending {
 		return // there is nothing to write it to
 	}
-	err := o.note(ctx, at.object, storage.Error, text, map[string]any{"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving})
+	err := o.logToObject(ctx, at.object, storage.Error, text, map[string]any{"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving})
 	if err != nil {
 		o.Log.Warn("an object's log does not tell what is wrong with its script", "object", at.object, "error", err)
 	}
 }
 
-// untrouble says that an object runs what its file holds.
-func (o *Manager) untrouble(at place) {
+// clearError says that an object runs what its file holds.
+func (o *Manager) clearError(at location) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if _, had := o.troubles[at.object]; had {
-		delete(o.troubles, at.object)
+	if _, had := o.sourceErrors[at.object]; had {
+		delete(o.sourceErrors, at.object)
 		o.Changes.Touch(at.object)
 	}
 	delete(o.unsure, at.object)
 }
 
-// troubleOf gives what is wrong with an object's file; without a kind if nothing is.
-func (o *Manager) troubleOf(object id.Object) Trouble {
+// storedError gives what is wrong with an object's file; without a kind if nothing is.
+func (o *Manager) storedError(object id.Object) SourceError {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	return o.troubles[object]
+	return o.sourceErrors[object]
 }
 
-// Troubles gives what is wrong with the files of objects and modules. It looks at no file, so it does not know of two for one object.
-func (o *Manager) Troubles() map[id.Object]Trouble {
+// SourceErrors gives what is wrong with the files of objects and modules. It looks at no file, so it does not know of two for one object.
+func (o *Manager) SourceErrors() map[id.Object]SourceError {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
-	return maps.Clone(o.troubles)
+	return maps.Clone(o.sourceErrors)
 }
 
-// Trouble gives what is wrong with an object's file, or that there is another file for the object;
+// SourceError gives what is wrong with an object's file, or that there is another file for the object;
 // without a kind if nothing is.
-func (o *Manager) Trouble(s Served) Trouble {
-	t := o.troubleOf(s.Object)
+func (o *Manager) SourceError(s Served) SourceError {
+	t := o.storedError(s.Object)
 	if t.Kind != "" {
 		return t
 	}
 	for _, twin := range o.Folder.Twins(s.Object) {
 		if twin.Path != s.Path {
 			left := scriptdir.Twice{Object: s.Object, Path: twin.Path, Other: s.Path}
-			return Trouble{Kind: Refused, Time: twin.Changed, File: twin.Path, Message: left.Error(), Serving: s.Version}
+			return SourceError{Kind: Refused, Time: twin.Changed, File: twin.Path, Message: left.Error(), Serving: s.Version}
 		}
 	}
 	return t

@@ -1,4 +1,4 @@
-package health
+package server
 
 import (
 	"context"
@@ -11,18 +11,18 @@ import (
 // tick is the time between two looks at how much of the processors the process uses.
 const tick = 200 * time.Millisecond
 
-// Processors has the kernel run Go code on half of its processors while that suffices: short calls cost a
+// procTuner has the kernel run Go code on half of its processors while that suffices: short calls cost a
 // fifth less processor time then.
-type Processors struct {
+type procTuner struct {
 	long chan struct{} // of 1: a script runs for long
 }
 
-// NewProcessors gives one that does nothing until Run.
-func NewProcessors() *Processors { return &Processors{long: make(chan struct{}, 1)} }
+// newProcTuner gives one that does nothing until Run.
+func newProcTuner() *procTuner { return &procTuner{long: make(chan struct{}, 1)} }
 
 // Needed is called, again and again, by a script that runs for long or has a hash computed. Go looks at the network when a
 // processor has nothing else to do, so beside the script there must be another one.
-func (p *Processors) Needed() {
+func (p *procTuner) Needed() {
 	select {
 	case p.long <- struct{}{}:
 	default: // it was told
@@ -30,7 +30,7 @@ func (p *Processors) Needed() {
 }
 
 // Run goes on until ctx ends. GOMAXPROCS in the environment is left as it is.
-func (p *Processors) Run(ctx context.Context) {
+func (p *procTuner) Run(ctx context.Context) {
 	if _, set := os.LookupEnv("GOMAXPROCS"); set || runtime.GOMAXPROCS(0) < 2 {
 		return
 	}
@@ -45,7 +45,7 @@ func (p *Processors) Run(ctx context.Context) {
 		case <-p.long:
 			long = true
 		case <-ticks.C:
-			now := used()
+			now := cpuTime()
 			long, before = now-before > time.Duration(all/2)*tick*3/4, now
 		}
 		if half == !long {
@@ -60,8 +60,8 @@ func (p *Processors) Run(ctx context.Context) {
 	}
 }
 
-// used is the processor time that the process has used.
-func used() time.Duration {
+// cpuTime is the processor time that the process has used.
+func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
 		return 0

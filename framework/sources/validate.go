@@ -26,19 +26,19 @@ const maxBootAhead = 1 << 48
 // that a clock can have, and all of them are taken. A change must be able to follow each of them, though.
 const maxYear = 9999
 
-// examiner is the archive.Sink that finds out whether a station can have the object
+// validator is the archive.Sink that finds out whether a station can have the object
 // of an archive. It keeps nothing of it.
-type examiner struct {
+type validator struct {
 	o      *Manager
 	object id.Object
 	boot   uint64        // the present one of this station
 	after  archive.After // from where the object goes on; the zero value if there was none of its id
 
-	modules   []carried       // of the archive
-	linked    luahost.Modules // with which the script loads
-	lacking   []carried       // of modules, those that the object needs and this station does not have
-	added     []carried       // of lacking, those that were saved
-	different []string        // paths of modules that this station has with another text
+	modules   []archivedModule // of the archive
+	linked    luahost.Modules  // with which the script loads
+	lacking   []archivedModule // of modules, those that the object needs and this station does not have
+	added     []archivedModule // of lacking, those that were saved
+	different []string         // paths of modules that this station has with another text
 
 	header archive.Header
 	last   uint64 // number of the last version
@@ -48,7 +48,7 @@ type examiner struct {
 	count  int    // of files
 }
 
-var _ archive.Sink = (*examiner)(nil)
+var _ archive.Sink = (*validator)(nil)
 
 func badArchive(format string, args ...any) error {
 	return errs.New(errs.Invalid, "bad_archive", format, args...)
@@ -59,7 +59,7 @@ func importTooLarge(format string, args ...any) error {
 }
 
 // check is what storage would say of a commit with that in it.
-func (e *examiner) check(c storage.Commit) error {
+func (e *validator) check(c storage.Commit) error {
 	c.Object, c.Incarnation, c.Sequence, c.Stamp = e.object, 1, 1, hlc.Stamp{Time: 1, Station: "s"}
 	return storage.CheckCommit(&c)
 }
@@ -81,7 +81,7 @@ func checkStamp(s hlc.Stamp, what, name string) error {
 	return nil
 }
 
-func (e *examiner) Begin(h archive.Header) error {
+func (e *validator) Begin(h archive.Header) error {
 	e.header = h
 	if h.TakesPlace {
 		return badArchive("The archive begins with a part that only the station itself may write.")
@@ -92,7 +92,7 @@ func (e *examiner) Begin(h archive.Header) error {
 	return numbers("its object", h.Incarnation, h.Sequence, h.Head)
 }
 
-func (e *examiner) State(c storage.StateChange) error {
+func (e *validator) State(c storage.StateChange) error {
 	if err := e.check(storage.Commit{State: []storage.StateChange{c}}); err != nil {
 		return err
 	}
@@ -104,13 +104,13 @@ func (e *examiner) State(c storage.StateChange) error {
 		size = &e.gone
 	}
 	*size += kernel.StateSize(len(c.Key), len(c.Value))
-	if limit := e.o.Dispatch.Limits.State; *size > limit {
+	if limit := e.o.Kernel.Limits.State; *size > limit {
 		return importTooLarge("The state of an object may have %d bytes, and as many of keys that are gone.", limit)
 	}
 	return checkStamp(c.Stamp, "key", c.Key)
 }
 
-func (e *examiner) Version(v storage.Version) error {
+func (e *validator) Version(v storage.Version) error {
 	e.last = v.Number
 	if err := e.check(storage.Commit{Version: &v}); err != nil {
 		return err
@@ -132,13 +132,13 @@ func (e *examiner) Version(v storage.Version) error {
 	return e.o.checkNames(script)
 }
 
-func (e *examiner) File(f storage.File, content io.Reader) error {
+func (e *validator) File(f storage.File, content io.Reader) error {
 	if err := checkStamp(f.Stamp, "file", f.Name); err != nil || f.Deleted {
 		return err
 	}
 	e.count++
 	e.bytes += f.Size
-	switch l := e.o.Dispatch.Limits; {
+	switch l := e.o.Kernel.Limits; {
 	case f.Size > l.File:
 		return importTooLarge("The file %q has %d bytes; a file may have %d.", f.Name, f.Size, l.File)
 	case e.bytes > l.Files:
@@ -150,21 +150,21 @@ func (e *examiner) File(f storage.File, content io.Reader) error {
 	return err
 }
 
-func (e *examiner) Entry(entry storage.Entry) error {
+func (e *validator) Entry(entry storage.Entry) error {
 	if err := numbers("a log entry", entry.ID.Boot, entry.ID.Sequence); err != nil {
 		return err
 	}
-	if most := e.boot + maxBootAhead; entry.ID.Station == e.o.Dispatch.Station && entry.ID.Boot > most {
-		return badArchive("The archive names the boot %d of this station, which is at its boot %d; the highest that it can go on from is %d.", entry.ID.Boot, e.boot, most)
+	if limit := e.boot + maxBootAhead; entry.ID.Station == e.o.Kernel.Station && entry.ID.Boot > limit {
+		return badArchive("The archive names the boot %d of this station, which is at its boot %d; the highest that it can go on from is %d.", entry.ID.Boot, e.boot, limit)
 	}
-	if limit := e.o.Dispatch.Limits.Staged; len(entry.Message)+len(entry.Fields) > limit {
+	if limit := e.o.Kernel.Limits.Staged; len(entry.Message)+len(entry.Fields) > limit {
 		return importTooLarge("The log entry %s is larger than %d bytes.", entry.ID, limit)
 	}
 	return e.check(storage.Commit{Entries: []storage.Entry{entry}})
 }
 
-// end says whether what has come is an object.
-func (e *examiner) end() error {
+// finish says whether what has come is an object.
+func (e *validator) finish() error {
 	if e.last != e.header.Head {
 		return badArchive("The newest version of the archive is %d, and its source ends with version %d.", e.header.Head, e.last)
 	}

@@ -35,7 +35,7 @@ import (
 
 // Options are what the objects of a station need. Those of a cluster may be nil.
 type Options struct {
-	Dispatch *kernel.Dispatcher
+	Kernel   *kernel.Dispatcher
 	Store    Store
 	Log      *slog.Logger
 	Limits   luahost.Limits
@@ -80,11 +80,11 @@ type Manager struct {
 
 	exports, imports, testRuns, dryRuns chan struct{} // semaphores
 
-	mu        sync.RWMutex
-	all       btree.Map[id.Object, Served] // modules too
-	troubles  map[id.Object]Trouble
-	unsure    map[id.Object]string // hashes of texts that the station has written into files, and that may not be stored
-	importing map[id.Object]bool   // objects that are being made of archives
+	mu           sync.RWMutex
+	all          btree.Map[id.Object, Served] // modules too
+	sourceErrors map[id.Object]SourceError
+	unsure       map[id.Object]string // hashes of texts that the station has written into files, and that may not be stored
+	importing    map[id.Object]bool   // objects that are being made of archives
 }
 
 // New returns a Manager without objects. Call Open to load them.
@@ -93,16 +93,16 @@ func New(o Options) *Manager {
 		o.AwaitPeers = func(context.Context, id.Object, uint64) {}
 	}
 	return &Manager{
-		Options:   o,
-		modules:   modules{newest: luahost.Modules{}, versions: map[id.Object]uint64{}},
-		sites:     newSites(),
-		exports:   make(chan struct{}, MaxExports),
-		imports:   make(chan struct{}, MaxImports),
-		testRuns:  make(chan struct{}, TestRuns),
-		dryRuns:   make(chan struct{}, maxDryRuns()),
-		troubles:  map[id.Object]Trouble{},
-		unsure:    map[id.Object]string{},
-		importing: map[id.Object]bool{},
+		Options:      o,
+		modules:      modules{newest: luahost.Modules{}, versions: map[id.Object]uint64{}},
+		sites:        newSites(),
+		exports:      make(chan struct{}, MaxExports),
+		imports:      make(chan struct{}, MaxImports),
+		testRuns:     make(chan struct{}, TestRuns),
+		dryRuns:      make(chan struct{}, maxDryRuns()),
+		sourceErrors: map[id.Object]SourceError{},
+		unsure:       map[id.Object]string{},
+		importing:    map[id.Object]bool{},
 	}
 }
 
@@ -115,31 +115,31 @@ type Served struct {
 	hasFile bool // its file has been there since the station started
 }
 
-// place is where the script of an object or module lies.
-type place struct {
+// location is where the script of an object or module lies.
+type location struct {
 	object id.Object
 	module string // its name; empty for an object
 	path   string // below the scripts folder
 }
 
-func placeOf(object id.Object, path string) place {
+func locationOf(object id.Object, path string) location {
 	_, module, _ := scriptdir.Name(path) // the path is one that has passed
-	return place{object, module, path}
+	return location{object, module, path}
 }
 
 // served is what a script is listed as that runs a version.
-func (at place) served(version uint64, hash string, text []byte) Served {
+func (at location) served(version uint64, hash string, text []byte) Served {
 	return Served{Source: model.Source{Object: at.object, Path: at.path, Version: version, Hash: hash, Text: text}}
 }
 
 // serve puts a version into service.
-func (o *Manager) serve(at place, version uint64, hash string, uses []storage.Use, p *Script) {
-	o.Dispatch.Serve(at.object, kernel.Source{Version: version, Program: p})
+func (o *Manager) serve(at location, version uint64, hash string, uses []storage.Use, p *Script) {
+	o.Kernel.Serve(at.object, kernel.Source{Version: version, Program: p})
 	o.list(at, version, hash, uses, p)
 }
 
 // list lists what was put into service.
-func (o *Manager) list(at place, version uint64, hash string, uses []storage.Use, p *Script) {
+func (o *Manager) list(at location, version uint64, hash string, uses []storage.Use, p *Script) {
 	s := at.served(version, hash, p.text)
 	s.uses, s.Script = uses, p
 	s.Shares = o.mentions(s, "cors")
@@ -157,7 +157,7 @@ func (o *Manager) list(at place, version uint64, hash string, uses []storage.Use
 // mentions reports whether a script has a word, itself or in a module. If not, it need not be loaded to know what it says of that.
 func (o *Manager) mentions(s Served, word string) bool {
 	return bytes.Contains(s.Text, []byte(word)) || slices.ContainsFunc(s.uses, func(u storage.Use) bool {
-		module, err := o.Look(u.Module)
+		module, err := o.Lookup(u.Module)
 		return err == nil && bytes.Contains(module.Text, []byte(word))
 	})
 }
@@ -181,8 +181,8 @@ func (o *Manager) drop(object id.Object) {
 	o.Changes.Touch(object)
 }
 
-// Look gives an object in service, or a module. Errors: errs.NotFound, and errs.Invalid for what is no id.
-func (o *Manager) Look(object id.Object) (Served, error) {
+// Lookup gives an object in service, or a module. Errors: errs.NotFound, and errs.Invalid for what is no id.
+func (o *Manager) Lookup(object id.Object) (Served, error) {
 	o.mu.RLock()
 	s, ok := o.all.Get(object)
 	o.mu.RUnlock()
@@ -195,22 +195,22 @@ func (o *Manager) Look(object id.Object) (Served, error) {
 	return s, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
 }
 
-// Find gives an object in service. Errors: those of Look.
+// Find gives an object in service. Errors: those of Lookup.
 func (o *Manager) Find(object id.Object) (Served, error) {
-	s, err := o.Look(object)
+	s, err := o.Lookup(object)
 	if err == nil && s.Script == nil {
 		return Served{}, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
 	}
 	return s, err
 }
 
-// HasLog implements logs.Catalogue.
+// HasLog implements logs.Objects.
 func (o *Manager) HasLog(object id.Object) error {
-	_, err := o.Look(object)
+	_, err := o.Lookup(object)
 	return err
 }
 
-// Logged implements logs.Catalogue.
+// Logged implements logs.Objects.
 func (o *Manager) Logged() []id.Object {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -260,7 +260,7 @@ func (o *Manager) Page(q storage.ObjectsQuery) (page []model.Source, more bool) 
 
 // lock keeps everybody else from changing the source of an object, until the function that it gives is called. Whoever
 // changes a module keeps everybody from changing any source, since it may make versions of all objects.
-func (o *Manager) lock(at place) (unlock func()) {
+func (o *Manager) lock(at location) (unlock func()) {
 	if at.module != "" {
 		o.linking.Lock()
 		return o.linking.Unlock
