@@ -16,13 +16,13 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (fields,
 		return nil, errs.New(errs.Invalid, "bad_parameter", `"errors" is true, or left out.`)
 	}
 	requestID, one := p["request_id"]
-	list, err := x.host.Calls(ctx, object, requestID)
+	list, err := x.Views.Calls(ctx, object, requestID)
 	if err != nil {
 		return nil, err
 	}
 	list = slices.DeleteFunc(list, func(c model.EndedCall) bool { return p["errors"] == "true" && c.Sent == nil })
 	if one && len(list) == 0 {
-		_, _, err = x.host.RecordedCall(object, requestID) // which says that there is none
+		_, _, err = x.Monitor.RecordedCall(object, requestID) // which says that there is none
 	}
 	return fields{"object_id", object, "calls", rows(list, callRow), "count", len(list)}, err
 }
@@ -44,12 +44,12 @@ func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (fiel
 	if sent.Repeat == "" {
 		return x.sendCall(ctx, object, &sent.wantedCall)
 	}
-	c, err := x.host.RepeatedCall(object, sent.Repeat, x.id, sent.Again)
+	c, err := x.Monitor.CallToReplay(object, sent.Repeat, x.id, sent.Again)
 	if err != nil {
 		return nil, err
 	}
 	c.RequestID = x.id
-	result, err := x.host.InvokeRepeated(ctx, c)
+	result, err := x.replayCall(ctx, &c)
 	return x.madeRow(ctx, &c, result, err), nil
 }
 

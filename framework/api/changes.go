@@ -34,7 +34,7 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) (fields, er
 		q.Wait = max(changesBeat-time.Since(told), 0)
 		look, cancel := context.WithTimeout(ctx, q.Wait+operationTimeout)
 		defer cancel()
-		c, err := x.host.Changes(look, q)
+		c, err := x.Views.Changes(look, q)
 		return func() error {
 			row := changesRow(&c)
 			if time.Since(told) >= changesBeat {
@@ -45,7 +45,7 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) (fields, er
 				}
 				row = append(row, all...)
 				if len(q.Objects) > 0 {
-					row = append(row, "queued", x.host.Queues(ctx, q.Objects))
+					row = append(row, "queued", x.Views.Queues(ctx, q.Objects))
 				}
 			}
 			if err := x.sendChanges(&c, row); err != nil {

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -32,7 +31,7 @@ func (a response) read() string {
 func TestVisitorReadsOneSentence(t *testing.T) {
 	const noPage, start = "There is no such page.", " Go to the start page"
 	s := open(t, "cafe.lua", cafe, "private_one.lua", echo, "broken.lua", "object.access = 'public' x(")
-	public := s.at(server.Serving{ObjectsOnly: true, MaxBody: 10})
+	public := s.at(Serving{ObjectsOnly: true, MaxBody: 10})
 	for _, c := range []struct {
 		asks, host string
 		status     int
@@ -118,7 +117,7 @@ func TestOperatorReadsOfNothing(t *testing.T) {
 		t.Errorf("the operator reads %d %q", got.StatusCode, got.read())
 	}
 	for who, got := range map[string]response{
-		"a visitor": s.at(server.Serving{ObjectsOnly: true}).do("GET", "/", "", opens...),
+		"a visitor": s.at(Serving{ObjectsOnly: true}).do("GET", "/", "", opens...),
 		"a program": s.do("GET", "/", "", "Host: cafe.localhost", asBrowser),
 		"an operator of a script that wants this": s.do("GET", "/stay", "", opens...),
 	} {
@@ -131,7 +130,7 @@ func TestOperatorReadsOfNothing(t *testing.T) {
 // TestCauseInLog: what a visitor's page does not say is in the log under the request's id, and visitors cannot fill it.
 func TestCauseInLog(t *testing.T) {
 	s := open(t, "private_one.lua", echo, "cafe.lua", cafe)
-	public := s.at(server.Serving{ObjectsOnly: true})
+	public := s.at(Serving{ObjectsOnly: true})
 	public.do("GET", "/", "", "Host: private_one.localhost", asBrowser, "X-Request-Id: mine")
 	if got := s.log.String(); !regexp.MustCompile("level=INFO msg=\"request failed\" request_id=mine .*host=private_one.localhost .*`object.access = ").MatchString(got) {
 		t.Errorf("the log has %s", got)
@@ -157,7 +156,7 @@ const ownPage = `object.error_page = "<h1>Oh no</h1> {{status}} {{code}} {{messa
 // reads the cause below it.
 func TestOwnErrorPage(t *testing.T) {
 	s := open(t, "cafe.lua", ownPage+cafe)
-	public := s.at(server.Serving{ObjectsOnly: true, MaxBody: 10})
+	public := s.at(Serving{ObjectsOnly: true, MaxBody: 10})
 	for asks, want := range map[string]string{
 		"GET /mistyped":           "404 no_such_path There is no such page.",
 		"GET /admin":              "404 no_such_path There is no such page.",
@@ -188,7 +187,7 @@ func TestOwnErrorPage(t *testing.T) {
 // TestOwnErrorPageOfPrivateObject: a visitor does not learn from it that the object is there.
 func TestOwnErrorPageOfPrivateObject(t *testing.T) {
 	s := open(t, "secret.lua", ownPage+echo)
-	public := s.at(server.Serving{ObjectsOnly: true})
+	public := s.at(Serving{ObjectsOnly: true})
 	for _, path := range []string{"/", "/x"} {
 		there := public.do("GET", path, "", "Host: secret.localhost", asBrowser, "X-Request-Id: 1")
 		absent := public.do("GET", path, "", "Host: nobody.localhost", asBrowser, "X-Request-Id: 1")
@@ -206,7 +205,7 @@ func TestOwnErrorPageFails(t *testing.T) {
 	s := open(t, "cafe.lua", `object.access = "public"
 		object.error_page = "<p>" .. ("{{message}}"):rep(20000)
 		function GET() fail(409, "full", ("We are full. "):rep(300)) end`)
-	got := s.at(server.Serving{ObjectsOnly: true}).do("GET", "/", "", "Host: cafe.localhost", asBrowser)
+	got := s.at(Serving{ObjectsOnly: true}).do("GET", "/", "", "Host: cafe.localhost", asBrowser)
 	if got.StatusCode != 409 || !strings.HasPrefix(got.read(), "We are full. We are full.") || got.Header.Get("Content-Security-Policy") != errorPolicy {
 		t.Errorf("got %d %.1000s", got.StatusCode, got.body)
 	}
@@ -219,7 +218,7 @@ func TestOwnErrorPageFails(t *testing.T) {
 func TestOwnErrorPageInCluster(t *testing.T) {
 	c := tie(t, []id.Station{"a", "b"}, "cafe.lua", ownPage+cafe)
 	c.move("cafe", "b")
-	public := c.stations["a"].at(server.Serving{ObjectsOnly: true})
+	public := c.stations["a"].at(Serving{ObjectsOnly: true})
 	got := public.do("GET", "/bug", "", "Host: cafe.localhost", asBrowser)
 	got.wantFrom(t, "b", "a")
 	if text := got.read(); text != "Oh no 500 script_failed This did not work. Please try again. ID" {

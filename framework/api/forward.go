@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/dbbasic/station/framework/cluster"
-	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -25,7 +24,7 @@ type forwarding struct {
 	Times   int        // that the request was passed on
 	ID      string     // of the request
 	Origin  origin
-	Serving server.Serving // of the listener at which the client asked
+	Serving Serving // of the listener at which the client asked
 }
 
 // maxForwards is how often a request is passed on: a station that was the home until a moment ago

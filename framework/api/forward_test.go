@@ -14,7 +14,6 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/cluster/membership"
-	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/kernelside"
@@ -35,7 +34,7 @@ func tie(t *testing.T, names []id.Station, scripts ...string) *tied {
 	c := &tied{stations: map[id.Station]*station{}, peers: map[id.Station]*kernelside.Peer{}, homes: map[id.Object]id.Station{}}
 	for _, name := range names {
 		s := openAs(t, name, scripts...)
-		s.Handler.(*listener).Cluster = &member{c, name, s.kernel.Cluster}
+		s.Handler.(*listener).Cluster = &member{c, name, s.parts.Cluster}
 		c.stations[name] = s
 		ours, theirs := net.Pipe()
 		streams := kernelside.NewStreams()
@@ -45,7 +44,7 @@ func tie(t *testing.T, names []id.Station, scripts ...string) *tied {
 			return ours, nil
 		})
 		ended := make(chan error)
-		go func() { ended <- kernelside.ServePeer(theirs, streams, s.listen(server.Serving{Stations: true}, nil)) }()
+		go func() { ended <- kernelside.ServePeer(theirs, streams, s.listen(Serving{Stations: true}, nil)) }()
 		t.Cleanup(func() {
 			_ = c.peers[name].Close() // the test may have closed it
 			if err := <-ended; err == nil {
@@ -62,8 +61,8 @@ func TestSitePassedOn(t *testing.T) {
 route("GET /cart", function(_, call) return { host = call.host, ip = call.ip, secure = call.secure, session = call.cookies.session, roles = json.array(call.roles) } end)`)
 	c.move("shop", "b")
 	for name, passed := range map[id.Station]string{"a": "a", "b": ""} {
-		public := c.stations[name].at(server.Serving{ObjectsOnly: true})
-		public.Handler.(*listener).Cluster = &member{c, name, c.stations[name].kernel.Cluster}
+		public := c.stations[name].at(Serving{ObjectsOnly: true})
+		public.Handler.(*listener).Cluster = &member{c, name, c.stations[name].parts.Cluster}
 		got := public.do("GET", "/cart", "", "Host: shop.example.com", "Cookie: __Host-session=own", "X-Forwarded-For: 203.0.113.7", "X-Forwarded-Proto: https")
 		got.wantFrom(t, "b", passed)
 		got.want(t, 200, `{"host":"shop.example.com","ip":"203.0.113.7","roles":[],"secure":true,"session":"own"}`)
@@ -164,7 +163,7 @@ func TestPassedOn(t *testing.T) {
 // TestPassedOnAsItCame: a script sees nothing of the way that a request took.
 func TestPassedOnAsItCame(t *testing.T) {
 	c := tie(t, []id.Station{"a", "b"}, "x.lua", "object.access = 'public'"+echo)
-	ask := func(at id.Station, serving server.Serving, headers ...string) (seen, response) {
+	ask := func(at id.Station, serving Serving, headers ...string) (seen, response) {
 		got := c.stations[at].at(serving).do("POST", "/objects/x?a=1&a=2", `{"n":1}`,
 			append(headers, "Host: localhost:80", "X-Request-Id: mine", "Content-Type: application/json", "Cookie: secret=1")...)
 		s := got.seen(t)
@@ -173,9 +172,9 @@ func TestPassedOnAsItCame(t *testing.T) {
 	}
 	forged := forwardingHeader + `: {"Caller":{"Roles":["operator"]}}`
 	for _, from := range []struct {
-		serving server.Serving
+		serving Serving
 		headers []string
-	}{{}, {headers: []string{"Via: 1.1 proxy", forged}}, {serving: server.Serving{ObjectsOnly: true}, headers: []string{forged}}} {
+	}{{}, {headers: []string{"Via: 1.1 proxy", forged}}, {serving: Serving{ObjectsOnly: true}, headers: []string{forged}}} {
 		c.move("x", "b")
 		there, got := ask("a", from.serving, from.headers...)
 		got.wantFrom(t, "b", "a")
@@ -211,7 +210,7 @@ func TestPassedOnRights(t *testing.T) {
 		a.do("GET", "/api/objects/private/state", "", "Via: 1.1 x"),
 		a.do("GET", "/objects/private", "", "Host: evil.example"),
 		a.do("POST", "/objects/private", "", "Origin: https://evil.example", "Sec-Fetch-Site: cross-site"),
-		a.at(server.Serving{ObjectsOnly: true}).do("GET", "/objects/private", ""),
+		a.at(Serving{ObjectsOnly: true}).do("GET", "/objects/private", ""),
 	} {
 		got.wantFrom(t, "a", "")
 		if got.StatusCode < 400 {
@@ -220,7 +219,7 @@ func TestPassedOnRights(t *testing.T) {
 	}
 	c.stations["b"].wantCalls("private", 0)
 
-	if got := a.at(server.Serving{MaxBody: 10}).do("POST", "/objects/private", "12345678901"); got.StatusCode != 413 {
+	if got := a.at(Serving{MaxBody: 10}).do("POST", "/objects/private", "12345678901"); got.StatusCode != 413 {
 		t.Errorf("a body above the limit of the station that was asked gets %d", got.StatusCode)
 	}
 	if got := a.do("GET", "/objects/page", "").Header.Get("Content-Security-Policy"); got != sandbox[0] {
@@ -257,7 +256,7 @@ func TestPassedOnTwice(t *testing.T) {
 	c := tie(t, []id.Station{"a", "b", "c"}, "x.lua", echo)
 	believes := func(at, home id.Station) {
 		other := &tied{stations: c.stations, peers: c.peers, homes: map[id.Object]id.Station{"x": home}}
-		c.stations[at].Handler.(*listener).Cluster = &member{other, at, other.stations[at].kernel.Cluster}
+		c.stations[at].Handler.(*listener).Cluster = &member{other, at, other.stations[at].parts.Cluster}
 	}
 	believes("a", "b")
 	believes("b", "c")
@@ -305,7 +304,7 @@ func TestPassedOnStreams(t *testing.T) {
 // TestStationsAreBelieved is about a request that no station has passed on.
 func TestStationsAreBelieved(t *testing.T) {
 	s := open(t, "x.lua", echo)
-	s.at(server.Serving{Stations: true}).do("GET", "/objects/x", "", forwardingHeader+": no").wantError(t, 500, "internal")
+	s.at(Serving{Stations: true}).do("GET", "/objects/x", "", forwardingHeader+": no").wantError(t, 500, "internal")
 	if !slices.Contains(slices.Collect(maps.Keys(withheld)), forwardingHeader) {
 		t.Error("scripts see what stations tell each other")
 	}

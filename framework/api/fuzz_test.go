@@ -7,8 +7,6 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
-
-	"github.com/dbbasic/station/framework/server"
 )
 
 // FuzzRequest sends any request that net/http can read, as an operator and as a visitor. The
@@ -31,7 +29,7 @@ func FuzzRequest(f *testing.F) {
 		f.Add(text)
 	}
 	s := open(f, "a.lua", "object = { access = 'public' }"+echo)
-	public := s.at(server.Serving{ObjectsOnly: true})
+	public := s.at(Serving{ObjectsOnly: true})
 	f.Fuzz(func(t *testing.T, text string) {
 		for _, at := range []*station{s, public} {
 			r, err := http.ReadRequest(bufio.NewReader(strings.NewReader(text)))

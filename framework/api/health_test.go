@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/pluginhost"
-	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
@@ -59,10 +58,10 @@ func TestClusterInfo(t *testing.T) {
 	const none = `{"status":"ok","station_id":"here","is_master":true,"role":"master","host":"","port":0,"url":"","cluster_endpoint":""}`
 	s.do("GET", "/api/cluster/info", "").want(t, 200, `{"status":"ok","station_id":"here","is_master":true,"role":"master","host":"127.0.0.1","port":8001,"url":"http://127.0.0.1:8001","cluster_endpoint":"http://127.0.0.1:8001/cluster"}`)
 	for _, at := range []net.Addr{nil, &net.UnixAddr{Name: "station.sock", Net: "unix"}} {
-		s.Handler = s.listen(server.Serving{}, at)
+		s.Handler = s.listen(Serving{}, at)
 		s.do("GET", "/api/cluster/info", "").want(t, 200, none)
 	}
-	s.Handler = s.listen(server.Serving{}, &net.TCPAddr{IP: net.IPv6loopback, Port: 80})
+	s.Handler = s.listen(Serving{}, &net.TCPAddr{IP: net.IPv6loopback, Port: 80})
 	if got := s.do("GET", "/api/cluster/stations", "").body; !strings.Contains(got, `"stations":[{"station_id":"here","host":"::1","port":80,"url":"http://[::1]:80","last_heartbeat":"2`) {
 		t.Errorf("got %s", got)
 	}

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -18,7 +17,7 @@ func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 	s := open(t,
 		"staff.lua", "object = { access = 'public', cors = '*', host = { 'staff.example.com', '192.0.2.9', '2001:db8::9' } }"+page,
 		"api.lua", "object.access = 'public'"+page)
-	public := s.at(server.Serving{ObjectsOnly: true})
+	public := s.at(Serving{ObjectsOnly: true})
 	const (
 		proxied = "proxied"
 		remote  = "remote"
@@ -78,7 +77,7 @@ func TestSiteHasOnlyItsOwnNames(t *testing.T) {
 
 // TestForwardedProto checks that X-Forwarded-Proto is read as a list, of which only the values of trusted proxies count.
 func TestForwardedProto(t *testing.T) {
-	l := &listener{Serving: server.Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	l := &listener{Serving: Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	const oneProxy, twoProxies = "198.51.100.1", "198.51.100.1, 10.0.0.2"
 	for _, c := range []struct {
 		forwardedFor string

@@ -27,12 +27,12 @@ func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (fields, error
 			return nil, badCursor()
 		}
 	}
-	list, more, err := x.host.Jobs.Summaries(ctx, q)
+	list, more, err := x.Jobs.Summaries(ctx, q)
 	next := id.Object("")
 	if more {
 		next = list[len(list)-1].Object
 	}
-	return fields{"objects", rows(list, jobsRow), "count", len(list), "next_cursor", some(next), "no_jobs", some(x.host.Jobs.NoJobs())}, err
+	return fields{"objects", rows(list, jobsRow), "count", len(list), "next_cursor", some(next), "no_jobs", some(x.Jobs.NoJobs())}, err
 }
 
 func jobsRow(o *scheduler.JobsOf) fields {
@@ -41,9 +41,9 @@ func jobsRow(o *scheduler.JobsOf) fields {
 
 // objectJobs serves GET /api/objects/{id}/jobs.
 func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (fields, error) {
-	l, err := x.host.Jobs.ObjectJobs(ctx, object)
+	l, err := x.Jobs.ObjectJobs(ctx, object)
 	return append(
-		jobsRow(&l.JobsOf), "no_jobs", some(x.host.Jobs.NoJobs()),
+		jobsRow(&l.JobsOf), "no_jobs", some(x.Jobs.NoJobs()),
 		"jobs", rows(l.Jobs, func(j *scheduler.ListedJob) fields {
 			var payload any
 			if len(j.Payload) > 0 {
@@ -77,20 +77,20 @@ func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (fie
 	order := scheduler.JobOrder{Object: object, Action: sent.Action, Name: sent.Name, RequestID: x.id}
 	switch {
 	case sent.Action == scheduler.ResumeJobs:
-		resumed, err := x.host.Jobs.Queue.ResumeJobs(ctx, object, x.id)
+		resumed, err := x.Jobs.Queue.ResumeJobs(ctx, object, x.id)
 		return fields{"message", map[bool]string{true: "The object runs its jobs from now on", false: "The object runs its jobs already"}[resumed], "object_id", object}, err
 	case sent.Action != scheduler.RunJob && sent.Action != scheduler.RetryJob && sent.Action != scheduler.CancelJob:
 		return nil, errs.New(errs.Invalid, "bad_body", `"action" is run, retry, cancel or resume.`)
 	case sent.Action == scheduler.RetryJob && sent.Name == "":
-		n, err := x.host.Jobs.RetryJobs(ctx, object, x.id)
+		n, err := x.Jobs.RetryJobs(ctx, object, x.id)
 		return fields{"message", fmt.Sprintf("Jobs that have failed run now: %d", n), "object_id", object}, err
 	case sent.Action == scheduler.CancelJob && sent.Name == "":
-		n, err := x.host.Jobs.Queue.CancelFailedJobs(ctx, object, x.id)
+		n, err := x.Jobs.Queue.CancelFailedJobs(ctx, object, x.id)
 		return fields{"message", fmt.Sprintf("Permanently failed jobs cancelled: %d", n), "object_id", object}, err
 	case sent.Name == "":
 		return nil, errs.New(errs.Invalid, "bad_body", `"name" is missing: that of the job.`)
 	}
-	run, err := x.host.Jobs.ManageJob(ctx, order)
+	run, err := x.Jobs.ManageJob(ctx, order)
 	answer := fields{"message", "The job is cancelled", "object_id", object}
 	switch {
 	case run != nil:

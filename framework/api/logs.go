@@ -21,7 +21,7 @@ func (x *exchange) logs(ctx context.Context, object id.Object, p args) (fields, 
 	if err != nil {
 		return nil, err
 	}
-	page, err := x.host.Logs(ctx, q)
+	page, err := x.Logs.Read(ctx, q)
 	if page.Next == "" || len(page.Entries) == q.Limit {
 		page.Scanned = 0 // it counts where the scan was cut short
 	}

@@ -3,11 +3,15 @@ package api
 import (
 	"context"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
+	"github.com/dbbasic/station/framework/observe/logs"
+	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -18,7 +22,12 @@ type Parts struct {
 	Version string // of the binary
 	Kernel  *kernel.Dispatcher
 	Sources *sources.Manager
+	Jobs    *scheduler.Admin
 	Cluster membership.Cluster
+	Monitor *observe.Monitor
+	Views   *observe.Views
+	Logs    *logs.Reader
+	Plugins observe.Plugins
 	Store   Store
 }
 
@@ -41,6 +50,17 @@ func (a *shared) callObject(ctx context.Context, c *model.Call) (model.Result, e
 	return r, nil
 }
 
+// replayCall runs a recorded call for real, and redacts the response.
+func (a *shared) replayCall(ctx context.Context, c *model.Call) (model.Result, error) {
+	rules, err := a.Sources.Redaction(ctx, c.Object)
+	if err != nil {
+		return model.Result{}, err
+	}
+	r, err := a.callObject(ctx, c)
+	r.Header, r.Body = observe.RedactMessage(slices.Concat(rules.Names, c.Redact), r.Header, r.Body)
+	return r, err
+}
+
 // objectDetails is what a listing shows about an object in addition to its source.
 type objectDetails struct {
 	sources.Details
@@ -57,7 +77,7 @@ func (a *shared) details(ctx context.Context, list []model.Source) ([]objectDeta
 	}
 	var queues map[id.Object]int
 	var wg sync.WaitGroup
-	wg.Go(func() { queues = a.host.Queues(ctx, ids) })
+	wg.Go(func() { queues = a.Views.Queues(ctx, ids) })
 	declared, err := a.Sources.Details(ctx, list)
 	wg.Wait()
 

@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -89,7 +88,7 @@ func TestPublicRateLimit(t *testing.T) { synctest.Test(t, publicRateLimit) }
 
 func publicRateLimit(t *testing.T) {
 	s := open(t, "a.lua", "object.access = 'public'"+echo)
-	public := s.at(server.Serving{ObjectsOnly: true, Rate: 1})
+	public := s.at(Serving{ObjectsOnly: true, Rate: 1})
 	paths := []string{"/objects/a", "/health", "/nothing", "/objects/b"}
 	var refused atomic.Int64
 	var all sync.WaitGroup
@@ -121,7 +120,7 @@ func publicRateLimit(t *testing.T) {
 
 // TestClient: whoever is no proxy may write into its headers what it likes.
 func TestClient(t *testing.T) {
-	l := &listener{Serving: server.Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	l := &listener{Serving: Serving{Proxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	for _, c := range []struct {
 		remote string
 		header []string

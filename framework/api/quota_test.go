@@ -9,7 +9,6 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -49,7 +48,7 @@ func TestTransfersPerClient(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				s := open(t, "a.lua", transfers)
 				s.do("PUT", "/api/objects/a/files/f", "content")
-				public := s.at(server.Serving{ObjectsOnly: true, UploadsPerClient: 1, DownloadsPerClient: 1})
+				public := s.at(Serving{ObjectsOnly: true, UploadsPerClient: 1, DownloadsPerClient: 1})
 				resume := make(chan struct{})
 				for _, address := range []string{"192.0.2.1", "2001:db8::1"} {
 					client := stalledClient{httptest.NewRecorder(), resume}
@@ -101,7 +100,7 @@ func TestTransfersPerClient(t *testing.T) {
 func TestRefusedResponseOfWrite(t *testing.T) {
 	s := open(t, "a.lua", transfers)
 	must(t, s.Handler.(*listener).visitors.acquire(share{}, downloadSlots, maxDownloads, 0))
-	s.at(server.Serving{ObjectsOnly: true}).do("POST", "/objects/a?size=100000", "").wantError(t, 504, "outcome_unknown")
+	s.at(Serving{ObjectsOnly: true}).do("POST", "/objects/a?size=100000", "").wantError(t, 504, "outcome_unknown")
 }
 
 func TestGreedyClientsLeaveRoom(t *testing.T) {
@@ -136,7 +135,7 @@ func TestGETCannotUpload(t *testing.T) {
 // TestVisitorBodyLimit checks that the lower limit follows the caller, even on the operator's listener.
 func TestVisitorBodyLimit(t *testing.T) {
 	const limit = 100_000
-	s := open(t, "a.lua", transfers).at(server.Serving{MaxVisitorBody: limit})
+	s := open(t, "a.lua", transfers).at(Serving{MaxVisitorBody: limit})
 	large := strings.Repeat("x", limit+1)
 	s.do("POST", "/objects/a", large).want(t, 200, "x")
 	emptyMembers := strings.Repeat(zipped(t, ""), limit)
@@ -159,7 +158,7 @@ func TestVisitorBodyLimit(t *testing.T) {
 func TestForwardedVisitorLimits(t *testing.T) {
 	c := tie(t, []id.Station{"a", "b"}, "site.lua", transfers)
 	c.move("site", "b")
-	public := c.stations["a"].at(server.Serving{ObjectsOnly: true, MaxVisitorBody: 10, DownloadsPerClient: 1})
+	public := c.stations["a"].at(Serving{ObjectsOnly: true, MaxVisitorBody: 10, DownloadsPerClient: 1})
 	greedy := share{client: netip.MustParseAddr("192.0.2.1"), fair: true}
 	must(t, c.stations["b"].Handler.(*listener).visitors.acquire(greedy, downloadSlots, 1, 0))
 	for want, got := range map[int]response{

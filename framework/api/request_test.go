@@ -10,8 +10,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
-
-	"github.com/dbbasic/station/framework/server"
 )
 
 const asJSON = "Content-Type: application/json"
@@ -160,7 +158,7 @@ func chunk(s string) string { return strconv.FormatInt(int64(len(s)), 16) + "\r\
 func TestMaxBody(t *testing.T) {
 	const most = 70_000
 	s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
-	small := s.at(server.Serving{MaxBody: most})
+	small := s.at(Serving{MaxBody: most})
 	const head, tail = "--b\r\nContent-Disposition: form-data; name=a\r\n\r\n", "\r\n--b--\r\n"
 	for _, c := range []struct {
 		headers []string

@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/dbbasic/station/framework/server"
 )
 
 // documentedRows gives the first cell of each row of a table in HTTP.md, with the second.
@@ -201,5 +199,5 @@ func TestStoredFilesAreNotConsoleCode(t *testing.T) {
 func TestSiteOwnsAPIPaths(t *testing.T) {
 	s := open(t, "a.lua", `object.access = "public" route("GET /api/objects", function() return "mine" end)`)
 	s.do("GET", "/api/objects", "", "Host: a.localhost").want(t, 200, "mine")
-	s.at(server.Serving{ObjectsOnly: true}).do("GET", "/api/objects", "", "Host: a.localhost").want(t, 200, "mine")
+	s.at(Serving{ObjectsOnly: true}).do("GET", "/api/objects", "", "Host: a.localhost").want(t, 200, "mine")
 }

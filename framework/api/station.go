@@ -9,7 +9,7 @@ import (
 
 // plugins serves GET /api/plugins.
 func (x *exchange) plugins(context.Context, id.Object, args) (fields, error) {
-	list := x.host.Plugins()
+	list := x.Plugins.Plugins()
 	all := make([]fields, len(list))
 	for i := range list {
 		p := &list[i]
@@ -23,7 +23,7 @@ func (x *exchange) plugins(context.Context, id.Object, args) (fields, error) {
 
 // metrics answers /metrics, in the text format of Prometheus.
 func (x *exchange) metrics(ctx context.Context, _ id.Object, _ args) (fields, error) {
-	text, err := x.host.Metrics(ctx)
+	text, err := x.Views.Metrics(ctx)
 	if err == nil {
 		x.sendText("text/plain; version=0.0.4; charset=utf-8", text)
 	}
@@ -48,7 +48,7 @@ func (x *exchange) health(context.Context, id.Object, args) (fields, error) {
 
 // summary answers /health/summary, for the whole cluster.
 func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (fields, error) {
-	s := x.host.Summary(ctx)
+	s := x.Views.Summary(ctx)
 	return fields{"state", s.Grade, "sentence", s.Sentence, "reasons", rows(s.Reasons, func(r *health.Reason) fields {
 		return fields{"kind", r.Kind, "state", r.Grade, "object_id", some(r.Object), "station_id", r.Station,
 			"problem", r.Problem, "advice", some(r.Advice), "since", some(r.Since)}
@@ -58,7 +58,7 @@ func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (fields, er
 // checks says how the station is. Load balancers learn which check fails; the reason may quote
 // logs and paths, and is for operators.
 func (x *exchange) checks() health.Health {
-	h := x.host.Health()
+	h := x.Views.Health()
 	for i := range h.Checks {
 		if h.Checks[i].Problem != "" && x.allow(read, "") != nil {
 			h.Checks[i].Problem = "The operator of the station can see why."

@@ -31,7 +31,7 @@ func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (fields, er
 	if err != nil {
 		return nil, err
 	}
-	f, err := x.host.Figures(ctx, q)
+	f, err := x.Views.Stats(ctx, q)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (fields, er
 	}
 	answer := fields{
 		"since", f.Since, "total", append(figureRow(&f.Total), "p95_ms_by_minute", p95), "objects", list, "others", fields{"calls", f.Others.Calls, "errors", f.Others.Errors},
-		"objects_since", some(f.ObjectsSince), "silent", append([]id.Station{}, f.Silent...),
+		"objects_since", some(f.ObjectsSince), "silent", append([]id.Station{}, f.Unreachable...),
 	}
 	if !sizes {
 		return answer, nil

@@ -258,7 +258,7 @@ function f() end`).Handler.(*listener)
 	if err != nil || strings.Join(m.Keys, " ") != "k" {
 		t.Errorf("the metadata has the keys %q, %v", m.Keys, err)
 	}
-	l, err := h.host.Jobs.ObjectJobs(t.Context(), "a")
+	l, err := h.Jobs.ObjectJobs(t.Context(), "a")
 	if err != nil || l.Waiting != 3 || l.Jobs[0].Name != "job 1" {
 		t.Errorf("%+v %v", l, err)
 	}

@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/cluster"
 	"github.com/dbbasic/station/sdk/errs"
@@ -146,18 +146,18 @@ func (n *Node) AwaitPeers(ctx context.Context, object id.Object, version uint64)
 }
 
 // handlers are all that a station answers once it runs its objects.
-func (a *Service) handlers() map[string]Handler {
-	all := map[string]Handler{
-		"/call": Typed(func(ctx context.Context, _ id.Station, f forwardRequest) (model.Result, error) {
+func (a *Service) handlers() map[string]fanout.Handler {
+	all := map[string]fanout.Handler{
+		"/call": fanout.Typed(func(ctx context.Context, _ id.Station, f forwardRequest) (model.Result, error) {
 			if f.Left != 0 {
 				f.Call.Deadline = time.Now().Add(f.Left)
 			}
 			return a.Invoke(ctx, f.Call)
 		}),
-		"/versions": Typed(func(ctx context.Context, _ id.Station, b versionsRequest) ([]storage.Version, error) {
+		"/versions": fanout.Typed(func(ctx context.Context, _ id.Station, b versionsRequest) ([]storage.Version, error) {
 			return a.Versions(ctx, b.Object, b.After, b.Before)
 		}),
-		"/follow": Typed(func(ctx context.Context, _ id.Station, f followRequest) (struct{}, error) {
+		"/follow": fanout.Typed(func(ctx context.Context, _ id.Station, f followRequest) (struct{}, error) {
 			ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 			defer cancel()
 			a.Follow(ctx, f.Object, f.Version)
@@ -171,13 +171,13 @@ func (a *Service) handlers() map[string]Handler {
 // peerHandler gives the handler of what a station asks this one itself. What concerns the registry has
 // the generation in its path, see other.requestRegistry.
 func (n *Node) peerHandler(from id.Station) http.Handler {
-	own := map[string]Handler{
-		"/hello": Typed(n.handleHeartbeat), "/twin": Typed(n.handleDuplicateProbe), "/join": Typed(n.handleRejoin),
-		n.me.path("/yield"): Typed(n.transferLeadership),
-		n.me.path("/change"): Typed(func(ctx context.Context, _ id.Station, c cluster.Change) (cluster.Changed, error) {
+	own := map[string]fanout.Handler{
+		"/hello": fanout.Typed(n.handleHeartbeat), "/twin": fanout.Typed(n.handleDuplicateProbe), "/join": fanout.Typed(n.handleRejoin),
+		n.me.path("/yield"): fanout.Typed(n.transferLeadership),
+		n.me.path("/change"): fanout.Typed(func(ctx context.Context, _ id.Station, c cluster.Change) (cluster.Changed, error) {
 			return n.change(ctx, c)
 		}),
-		n.me.path("/news"): Typed(func(ctx context.Context, _ id.Station, after uint64) (cluster.News, error) {
+		n.me.path("/news"): fanout.Typed(func(ctx context.Context, _ id.Station, after uint64) (cluster.News, error) {
 			ctx, cancel := context.WithTimeout(ctx, lagTimeout) // this plugin may not have it yet either
 			defer cancel()
 			return n.opts.Plugin.Watch(ctx, after)
@@ -212,17 +212,6 @@ func (i *Identity) path(what string) string { return fmt.Sprintf("/%d%s", i.Gene
 // requestRegistry asks a station that must be of this one's generation: revisions of another one mean something else.
 func (o *peer) requestRegistry(ctx context.Context, what string, request, response any) error {
 	return o.request(ctx, o.node.me.path(what), request, response)
-}
-
-// Typed returns a Handler whose request and response are encoded as JSON.
-func Typed[Q, A any](do func(context.Context, id.Station, Q) (A, error)) Handler {
-	return func(ctx context.Context, from id.Station, request []byte) (any, error) {
-		var q Q
-		if err := json.Unmarshal(request, &q); err != nil {
-			return nil, errs.Wrap(errs.Invalid, "cluster", err, "The station does not understand what %q asks; do they run the same version?", from)
-		}
-		return do(ctx, from, q)
-	}
 }
 
 // writeResponse writes the response to peer.request.

@@ -13,14 +13,10 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"sync"
 
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
-
-// Handler serves a request from a peer. Its response is encoded as JSON unless it is a []byte.
-type Handler = func(ctx context.Context, from id.Station, request []byte) (response any, err error)
 
 // Request calls one of a peer's Service.Handlers, without retries. The request and the response are encoded as JSON, except that a
 // []byte is sent as it is and received into a *[]byte. Errors: those of the Handler; errs.NotFound if the station is not in the
@@ -53,24 +49,6 @@ func decode(b []byte, v any) error {
 func (n *Node) Active() []id.Station {
 	others := *n.peers.Load()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(name id.Station) bool { return !others[name].state().active() })
-}
-
-// Gather asks stations at the same time, and leaves out those that do not answer.
-func Gather[Answer any](stations []id.Station, ask func(id.Station) (Answer, bool)) map[id.Station]Answer {
-	var mu sync.Mutex
-	var asked sync.WaitGroup
-	all := map[id.Station]Answer{}
-	for _, station := range stations {
-		asked.Go(func() {
-			if response, has := ask(station); has {
-				mu.Lock()
-				defer mu.Unlock()
-				all[station] = response
-			}
-		})
-	}
-	asked.Wait()
-	return all
 }
 
 // Fetch reads a file from a peer's replica of an object. Reading ends with an error instead of io.EOF if the content does not match

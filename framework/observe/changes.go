@@ -1,10 +1,17 @@
 package observe
 
 import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/changefeed"
 	"github.com/dbbasic/station/framework/observe/logs"
+	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -46,4 +53,132 @@ type ChangedKey struct {
 type ChangedFile struct {
 	Object id.Object
 	storage.File
+}
+
+// Approximate limits on one response of Changes.
+const (
+	maxChanges     = storage.MaxPage
+	maxChangeBytes = 256 << 10
+)
+
+// logOverlap is how far before its cursor a client may have missed log entries. An entry carries the time at which it was written,
+// but is published only when its call has ended and, in a cluster, has been replicated.
+const logOverlap = time.Minute
+
+// cursor is a client's position in the change feed.
+type cursor struct {
+	station id.Station
+	started int64  // when that station started, in Unix microseconds
+	change  uint64 // the number of the last change seen
+	time    int64  // in Unix seconds
+}
+
+func (m cursor) String() string {
+	return fmt.Sprintf("%s.%d.%d.%d", m.station, m.started, m.change, m.time)
+}
+
+func parseCursor(s string) (m cursor, err error) {
+	station, rest, _ := strings.Cut(s, ".")
+	m.station = id.Station(station)
+	if _, err := fmt.Sscanf(rest, "%d.%d.%d", &m.started, &m.change, &m.time); err != nil || m.String() != s {
+		return m, errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of changes.", textutil.Clip(s, 64))
+	}
+	return m, nil
+}
+
+// Changes returns the changes after a cursor, on all stations, and waits for one if there is none. It returns only the last
+// change of each key. Errors: errs.Invalid (bad_cursor).
+func (v *Views) Changes(ctx context.Context, q ChangesQuery) (Changes, error) {
+	last := v.Monitor.Changes.Follow()
+	var at cursor
+	if q.Cursor != "" {
+		var err error
+		if at, err = parseCursor(q.Cursor); err != nil {
+			return Changes{}, err
+		}
+	}
+	if at.station != v.Station || at.started != v.started.UnixMicro() {
+		return v.resetCursor(at, last), nil
+	}
+	for until := time.Now().Add(q.Wait); ; {
+		page := v.Monitor.Changes.Since(at.change, maxChanges, maxChangeBytes)
+		if page.Missed {
+			return v.resetCursor(at, last), nil
+		}
+		c := v.filterChanges(&q, page.Changes)
+		at.change, at.time = page.Last, time.Now().Unix()
+		c.Next = at.String()
+		left := time.Until(until)
+		if len(c.Objects)+len(c.State)+len(c.Files)+len(c.Jobs)+len(c.Entries) > 0 || left <= 0 {
+			return c, nil
+		}
+		if page.More == nil {
+			continue
+		}
+		select {
+		case <-page.More:
+		case <-time.After(left):
+		case <-ctx.Done():
+			return c, errs.Wrap(errs.Timeout, "observe.Changes", context.Cause(ctx), "Nothing has changed in time.")
+		}
+	}
+}
+
+// resetCursor returns a reset event for a client whose cursor has expired.
+func (v *Views) resetCursor(at cursor, last uint64) Changes {
+	now := cursor{station: v.Station, started: v.started.UnixMicro(), change: last, time: time.Now().Unix()}
+	c := Changes{Missed: true, Since: time.Now(), Next: now.String()}
+	if at.time > 0 {
+		c.Since = time.Unix(at.time, 0).Add(-logOverlap)
+	}
+	return c
+}
+
+// filterChanges returns the changes that a query selects.
+func (v *Views) filterChanges(q *ChangesQuery, all []changefeed.Change) (c Changes) {
+	var filter *storage.LogFilter
+	if q.Logs != nil {
+		filter = storage.NewLogFilter(q.Logs)
+	}
+	for i := range all {
+		change := &all[i]
+		named := slices.Contains(q.Objects, change.Object)
+		switch change.Kind {
+		case changefeed.Object:
+			if o, ok := v.changedObject(change.Object); ok {
+				c.Objects = append(c.Objects, o)
+			}
+		case changefeed.Entry:
+			if filter != nil && (named || len(q.Objects) == 0) && filter.Takes(change.Entry) {
+				c.Entries = append(c.Entries, logs.Entry{Object: change.Object, Entry: *change.Entry})
+			}
+		case changefeed.Key:
+			if named {
+				c.State = append(c.State, ChangedKey{Object: change.Object, StateChange: change.Key})
+			}
+		case changefeed.File:
+			if named {
+				c.Files = append(c.Files, ChangedFile{Object: change.Object, File: change.File})
+			}
+		case changefeed.Jobs:
+			if named {
+				c.Jobs = append(c.Jobs, change.Object)
+			}
+		}
+	}
+	return c
+}
+
+// changedObject returns the current state of an object. ok is false for a module.
+func (v *Views) changedObject(object id.Object) (o ChangedObject, ok bool) {
+	s, isModule, err := v.Sources.Current(object)
+	if err != nil {
+		return ChangedObject{Source: model.Source{Object: object}, Gone: true}, true
+	}
+	o = ChangedObject{Source: s, Home: v.Station}
+	if elsewhere := v.Cluster.Elsewhere(object); elsewhere != "" {
+		o.Home = elsewhere
+	}
+	o.Text = nil
+	return o, !isModule
 }

@@ -22,7 +22,7 @@ import (
 type Monitor struct {
 	Calls   *metrics.Calls
 	Commits *metrics.Commits
-	Stats   *stats.Figures
+	Stats   *stats.Collector
 	Changes *changefeed.Feed
 
 	pathOf   func(id.Object) string
@@ -103,16 +103,16 @@ func (m *Monitor) Committed(e kernel.BatchEvent) {
 func (m *Monitor) publish(c *storage.Commit) {
 	for _, key := range c.State {
 		if key.Key < jobs.End {
-			m.Changes.Tell(changefeed.Change{Object: c.Object, Kind: changefeed.Jobs})
+			m.Changes.Publish(changefeed.Change{Object: c.Object, Kind: changefeed.Jobs})
 		} else {
-			m.Changes.Tell(changefeed.Change{Object: c.Object, Kind: changefeed.Key, Name: key.Key, Key: key})
+			m.Changes.Publish(changefeed.Change{Object: c.Object, Kind: changefeed.Key, Name: key.Key, Key: key})
 		}
 	}
 	for _, file := range c.Files {
-		m.Changes.Tell(changefeed.Change{Object: c.Object, Kind: changefeed.File, Name: file.Name, File: file.File})
+		m.Changes.Publish(changefeed.Change{Object: c.Object, Kind: changefeed.File, Name: file.Name, File: file.File})
 	}
 	for i := range c.Entries {
-		m.Changes.Tell(changefeed.Change{Object: c.Object, Kind: changefeed.Entry, Entry: &c.Entries[i]})
+		m.Changes.Publish(changefeed.Change{Object: c.Object, Kind: changefeed.Entry, Entry: &c.Entries[i]})
 	}
 }
 
@@ -198,15 +198,15 @@ func (m *Monitor) RecordedCall(name id.Object, requestID string) (model.Call, mo
 	if o == nil {
 		return model.Call{}, model.Memo{}, kernel.NotInService(name)
 	}
-	return m.recorder.Repeat(&o.recorded, requestID)
+	return m.recorder.Recorded(&o.recorded, requestID)
 }
 
-// RepeatedCall returns a failed call for a real replay under the request id as. Errors are those of RecordedCall, and,
+// CallToReplay returns a failed call for a real replay under the request id as. Errors are those of RecordedCall, and,
 // unless force is set, errs.Conflict if the call was replayed before or has had an effect.
-func (m *Monitor) RepeatedCall(name id.Object, requestID, as string, force bool) (model.Call, error) {
+func (m *Monitor) CallToReplay(name id.Object, requestID, as string, force bool) (model.Call, error) {
 	o := m.object(name)
 	if o == nil {
 		return model.Call{}, kernel.NotInService(name)
 	}
-	return m.recorder.RepeatLive(&o.recorded, requestID, as, force)
+	return m.recorder.Replay(&o.recorded, requestID, as, force)
 }

@@ -14,9 +14,9 @@ import (
 // urlHeaders are the request headers in which browsers and proxies repeat the URL of a page, such as a login link.
 var urlHeaders = []string{"Referer", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"}
 
-// RedactCall masks a recorded call. It replaces the fields of c and c.Sent without modifying what they referred to.
-func RedactCall(names redact.Names, table *routes.Table, c *model.EndedCall) {
-	c.Path = RedactPath(names, table, c.Method, c.Path)
+// redactCall masks a recorded call. It replaces the fields of c and c.Sent without modifying what they referred to.
+func redactCall(names redact.Names, table *routes.Table, c *model.EndedCall) {
+	c.Path = redactPath(names, table, c.Method, c.Path)
 	c.Query = names.Query(c.Query)
 	sent := c.Sent
 	if sent == nil {
@@ -32,8 +32,8 @@ func RedactCall(names redact.Names, table *routes.Table, c *model.EndedCall) {
 	}
 }
 
-// RedactPath masks an escaped path within an object. The table is nil if the script does not load.
-func RedactPath(names redact.Names, table *routes.Table, method, path string) string {
+// redactPath masks an escaped path within an object. The table is nil if the script does not load.
+func redactPath(names redact.Names, table *routes.Table, method, path string) string {
 	if table == nil || path == "" || path == "/" {
 		return redact.Unmatched(path)
 	}
@@ -59,7 +59,7 @@ func redactPageURL(names redact.Names, table *routes.Table, address string) stri
 		return redact.Mask
 	}
 	origin := url.URL{Scheme: u.Scheme, Host: u.Host}
-	masked := origin.String() + RedactPath(names, table, "GET", u.EscapedPath())
+	masked := origin.String() + redactPath(names, table, "GET", u.EscapedPath())
 	if u.RawQuery != "" {
 		masked += "?" + names.Query(u.RawQuery)
 	}

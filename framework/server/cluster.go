@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -15,7 +16,6 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/cluster"
-	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
@@ -45,7 +45,7 @@ func loadIdentity(ctx context.Context, c *Config) (*cluster.Identity, error) {
 		return nil, err
 	}
 	if me.IsNew() {
-		if err := setDataAside(c); err != nil {
+		if err := archiveOldData(c); err != nil {
 			return nil, fmt.Errorf("cannot move away the data that this station had before it joined: %w", err)
 		}
 	}
@@ -53,9 +53,9 @@ func loadIdentity(ctx context.Context, c *Config) (*cluster.Identity, error) {
 	return me, nil
 }
 
-// setDataAside moves what a station had stored before it joined a cluster into a folder of its
+// archiveOldData moves what a station had stored before it joined a cluster into a folder of its
 // own: the cluster has other objects, perhaps of the same names.
-func setDataAside(c *Config) error {
+func archiveOldData(c *Config) error {
 	entries, err := os.ReadDir(c.Data)
 	if err != nil {
 		return err
@@ -92,59 +92,6 @@ func setDataAside(c *Config) error {
 	return nil
 }
 
-// member is what a station is to its cluster, if it is in one.
-type member struct {
-	node   *cluster.Node // nil for a station on its own
-	founds bool          // it is the first, and starts for the first time as such
-	url    string        // where it answers over HTTP; empty if others cannot ask it
-	anew   context.CancelCauseFunc
-}
-
-// errAnew ends a run of a station that has to start anew.
-var errAnew = errors.New("the station starts anew")
-
-// takePart starts the cluster plugin and this station's part in the network; leave ends both.
-func takePart(ctx context.Context, c *Config, me *cluster.Identity, plugins *pluginhost.Host, data *pluginhost.Storage) (leave func(), err error) {
-	var store pluginhost.Cluster
-	folder := clusterFolder(c.Data)
-	spec := pluginhost.Spec{Kind: plugin.Cluster, Name: c.ClusterPlugin.Name, Command: c.ClusterPlugin.Command}
-	run, err := plugins.Supervise(ctx, spec, store.Use(plugin.Config{Station: c.Station, DataDir: me.PluginFolder(folder), Options: c.ClusterPlugin.Options}))
-	if err != nil {
-		return nil, err
-	}
-	m := &c.member
-	m.founds = me.Bootstraps()
-	m.node, err = cluster.Start(ctx, cluster.Options{
-		Folder: folder, Identity: me, Settings: c.Cluster, Version: c.Version, Log: c.Log, Plugin: &store, Source: data.Version,
-	})
-	if err != nil {
-		run.Stop()
-		return nil, err
-	}
-	leave = sync.OnceFunc(func() {
-		run.Stop() // before the connections end: a leader has another station lead
-		m.node.Close()
-	})
-	if err := m.node.AwaitHeartbeat(ctx); err != nil {
-		leave()
-		return nil, err
-	}
-	return leave, nil
-}
-
-// answerStations has other stations answered. It starts this one anew when it has got another place in the cluster, and
-// stops it if another machine runs with its key.
-func (h *Host) answerStations(ctx context.Context, api http.Handler) {
-	h.node.Serve(cluster.Service{API: api, Invoke: h.invoke, Versions: h.Sources.VersionsBetween, Follow: h.Sources.AwaitVersion, Report: h.Cluster.(*membership.Member).Report, Calls: h.monitor.CallCounts, Handlers: h.questions()})
-	go func() {
-		select {
-		case <-h.node.RestartNeeded():
-			h.anew(cmp.Or(h.node.Err(), errAnew))
-		case <-ctx.Done():
-		}
-	}()
-}
-
 // httpURL is where the station answers operators over HTTP; empty if only this machine can ask it.
 func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) string {
 	for i, t := range transports {
@@ -155,20 +102,90 @@ func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) str
 	return ""
 }
 
+// startNode starts the cluster plugin and this station's node in the peer network, and sets c.node. stop ends both.
+func startNode(
+	ctx context.Context, c *Config, me *cluster.Identity, plugins *pluginhost.Host, data *pluginhost.Storage,
+) (stop func(), err error) {
+	var store pluginhost.Cluster
+	folder := clusterFolder(c.Data)
+	spec := pluginhost.Spec{Kind: plugin.Cluster, Name: c.ClusterPlugin.Name, Command: c.ClusterPlugin.Command}
+	use := store.Use(plugin.Config{Station: c.Station, DataDir: me.PluginFolder(folder), Options: c.ClusterPlugin.Options})
+	run, err := plugins.Supervise(ctx, spec, use)
+	if err != nil {
+		return nil, err
+	}
+	c.founder = me.Bootstraps()
+	c.node, err = cluster.Start(ctx, cluster.Options{
+		Folder: folder, Identity: me, Settings: c.Cluster, Version: c.Version, Log: c.Log, Plugin: &store, Source: data.Version,
+	})
+	if err != nil {
+		run.Stop()
+		return nil, err
+	}
+	stop = sync.OnceFunc(func() {
+		run.Stop() // before the connections close, so that a leader can hand over
+		c.node.Close()
+	})
+	if err := c.node.AwaitHeartbeat(ctx); err != nil {
+		stop()
+		return nil, err
+	}
+	return stop, nil
+}
+
+// servePeers starts to serve the other stations. It restarts this station when its place in the cluster changes, and stops it if
+// another machine runs with its key.
+func (s *Server) servePeers(ctx context.Context, forwarded http.Handler) {
+	node := s.member.Node
+	handlers := s.member.Replicator.Handlers()
+	maps.Copy(handlers, s.Views.PeerHandlers())
+	node.Serve(cluster.Service{
+		API:      forwarded,
+		Invoke:   s.invokeForPeer,
+		Versions: s.Sources.VersionsBetween,
+		Follow:   s.Sources.AwaitVersion,
+		Report:   s.member.Report,
+		Calls:    s.Monitor.CallCounts,
+		Handlers: handlers,
+	})
+	go func() {
+		select {
+		case <-node.RestartNeeded():
+			s.config.stop(cmp.Or(node.Err(), errRestart))
+		case <-ctx.Done():
+		}
+	}()
+}
+
+// invokeForPeer runs a call from an object on another station.
+func (s *Server) invokeForPeer(ctx context.Context, c model.Call) (model.Result, error) {
+	r, err := s.Kernel.Invoke(ctx, c)
+	if err != nil {
+		return model.Result{}, s.Sources.CallerError(err, c)
+	}
+	return r, nil
+}
+
+// load measures this station for the cluster's member list.
+func (s *Server) load(ctx context.Context) cluster.Report {
+	l := s.machine.Load(ctx)
+	return cluster.Report{URL: s.config.url, CPU: l.Processors, ProcessCPU: l.Own, Memory: l.Memory, Objects: s.Sources.Count()}
+}
+
 // progressInterval is the pause between two reports of the initial sync's progress.
 const progressInterval = 100 * time.Millisecond
 
-// tellCopying tells a function how far this station is until it has all, and the log how long it took. Tell may be nil.
-func (h *Host) tellCopying(ctx context.Context, tell func(replication.SyncProgress)) {
-	for began := time.Now(); ; {
-		now := h.copies.SyncProgress()
-		if tell != nil && now.Objects > 0 {
-			tell(now)
+// reportSync calls notify with the progress of the initial sync until that is done, then logs its duration. notify may be nil.
+func (s *Server) reportSync(ctx context.Context, notify func(replication.SyncProgress)) {
+	for started := time.Now(); ; {
+		progress := s.member.Replicator.SyncProgress()
+		if notify != nil && progress.Objects > 0 {
+			notify(progress)
 		}
-		if now.Done {
-			if now.Objects > 0 {
-				h.log.Info("the station has caught up with its peers",
-					"objects", now.Objects, "bytes", now.Bytes, "took", time.Since(began).Round(time.Millisecond))
+		if progress.Done {
+			if progress.Objects > 0 {
+				s.log.Info("the station has caught up with its peers",
+					"objects", progress.Objects, "bytes", progress.Bytes, "took", time.Since(started).Round(time.Millisecond))
 			}
 			return
 		}
@@ -178,19 +195,4 @@ func (h *Host) tellCopying(ctx context.Context, tell func(replication.SyncProgre
 		case <-time.After(progressInterval):
 		}
 	}
-}
-
-// invoke runs a call that another station forwarded.
-func (h *Host) invoke(ctx context.Context, c model.Call) (model.Result, error) {
-	r, err := h.Kernel.Invoke(ctx, c)
-	if err != nil {
-		return model.Result{}, h.Sources.CallerError(err, c)
-	}
-	return r, nil
-}
-
-// load measures this station for the cluster's member list.
-func (h *Host) load(ctx context.Context) cluster.Report {
-	l := h.machine.Load(ctx)
-	return cluster.Report{URL: h.url, CPU: l.Processors, ProcessCPU: l.Own, Memory: l.Memory, Objects: h.Sources.Count()}
 }

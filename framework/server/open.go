@@ -2,11 +2,12 @@ package server
 
 import (
 	"context"
-	"io"
+	"log/slog"
 	"path/filepath"
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/api"
 	"github.com/dbbasic/station/framework/cluster/membership"
 	"github.com/dbbasic/station/framework/cluster/replication"
 	"github.com/dbbasic/station/framework/kernel"
@@ -15,7 +16,6 @@ import (
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/framework/outgoing"
-	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
@@ -24,161 +24,264 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Store is the storage that a station runs on, as *pluginhost.Storage gives it.
+// Store is the storage that a station runs on. *pluginhost.Storage implements it.
 type Store interface {
 	kernel.Store
 	sources.Store
-	sources.Importer
-	Files(ctx context.Context, q storage.FilesQuery) ([]storage.File, error)
-	Sizes(ctx context.Context, objects []id.Object) ([]int64, error)
-	Export(ctx context.Context, object id.Object) (io.ReadCloser, error)
+	api.Store
 }
 
-// Plugins tells how the plugins of a station are, as *pluginhost.Host does.
-type Plugins interface {
-	Plugins() []pluginhost.Status
-	Reports(ctx context.Context) []pluginhost.Report
+// Server owns the running parts of a station.
+type Server struct {
+	api.Parts
+
+	config    Config
+	log       *slog.Logger
+	store     Store
+	budget    *luahost.Budget
+	outgoing  *outgoing.Client
+	machine   *health.Machine
+	tuner     *procTuner
+	scheduler *scheduler.Scheduler
+	member    *membership.Member // the same as Cluster; nil on a standalone station
+
+	// Each of these stops a background task and waits for it.
+	stopWatching, stopJobs, stopReplication func()
 }
 
-// settleTime is how long the calls that are left may take at the end, after the transports have drained.
-const settleTime = 10 * time.Second
+const (
+	// settleTime limits how long calls and jobs may take to finish at shutdown, after the transports have drained.
+	settleTime = 10 * time.Second
+	// flushTime limits how long a stopping station keeps replicating its last commits.
+	flushTime = 2 * time.Second
+)
 
-// Open brings the scripts of a station into service. It starts no plugin and listens nowhere: of the configuration only
-// Station, Version, Log and Settings count. ctx ends the watch of the scripts folder. The caller closes the Host.
-func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store, plugins Plugins) (*Host, error) {
+// Open creates the parts of a station and puts its scripts into service. It starts no plugin and opens no socket. Canceling ctx
+// stops the file watcher and the scheduler. The caller must close the Server.
+func Open(ctx context.Context, c Config, scripts *scriptdir.Folder, store Store, plugins observe.Plugins) (*Server, error) {
 	var boot storage.Boot
-	if err := sources.Retry(ctx, func() (err error) { boot, err = store.Boot(ctx); return err }); err != nil {
+	err := sources.Retry(ctx, func() (err error) {
+		boot, err = store.Boot(ctx)
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
-	h := &Host{
-		station: c.Station, Version: c.Version, Store: store, log: c.Log,
-		member: c.member, data: c.Data,
-		plugins: plugins, machine: health.NewMachine(plugins.Plugins), processors: newProcTuner(),
-		budget: luahost.NewBudget(luahost.DefaultBudget), started: time.Now(), scheduler: scheduler.New(), endJobs: func() {},
-	}
-	h.monitor = observe.NewMonitor(func(object id.Object) string { return h.Sources.PathOf(object) })
-	h.changes = h.monitor.Changes
-	var err error
-	if h.outgoing, err = outgoing.New(c.Settings.Outgoing); err != nil {
+	client, err := outgoing.New(c.Settings.Outgoing)
+	if err != nil {
 		return nil, err
 	}
+	s := &Server{
+		Parts:           api.Parts{Version: c.Version, Store: store, Plugins: plugins},
+		config:          c,
+		log:             c.Log,
+		store:           store,
+		budget:          luahost.NewBudget(luahost.DefaultBudget),
+		outgoing:        client,
+		machine:         health.NewMachine(plugins.Plugins),
+		tuner:           newProcTuner(),
+		scheduler:       scheduler.New(),
+		stopWatching:    func() {},
+		stopJobs:        func() {},
+		stopReplication: func() {},
+	}
+	s.createKernel(boot)
+	s.createCluster()
+	s.createSources(scripts)
+	s.createJobAdmin()
+	s.createViews()
+
+	if err := s.Sources.Open(ctx); err != nil {
+		s.Close()
+		return nil, err
+	}
+	s.stopWatching = s.Sources.Watch(ctx)
+	if s.member != nil {
+		s.startReplication(ctx)
+	}
+	if !s.outgoing.Off {
+		s.startJobs(ctx)
+	}
+	return s, nil
+}
+
+// Close stops the parts, and gives running calls some time to finish. Storage must still be available.
+func (s *Server) Close() {
+	s.stopWatching()
+	s.stopJobs()
+	s.stopReplication()
+	ctx, cancel := context.WithTimeout(context.Background(), settleTime)
+	defer cancel()
+	if err := s.Kernel.Close(ctx); err != nil {
+		s.log.Warn("calls were still running at the end", "error", err)
+	}
+	s.outgoing.Close()
+	s.budget.Close()
+}
+
+// createKernel creates the kernel and its observer. Their callbacks use parts that are created later, before the first call.
+func (s *Server) createKernel(boot storage.Boot) {
+	s.Monitor = observe.NewMonitor(func(object id.Object) string { return s.Sources.PathOf(object) })
 	o := kernel.Options{
-		Station: c.Station, Store: store, Clock: hlc.NewClock(time.Now, boot.High),
-		Log: c.Log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
-		Observer: h.monitor, Long: h.processors.Needed,
-		Jobs: h.scheduler, Outgoing: h.outgoing,
+		Station:  s.config.Station,
+		Store:    s.store,
+		Clock:    hlc.NewClock(time.Now, boot.High),
+		Log:      s.log,
+		Limits:   kernel.DefaultLimits(),
+		Boot:     boot.Number,
+		Observer: s.Monitor,
+		Long:     s.tuner.Needed,
+		Jobs:     s.scheduler,
+		Outgoing: s.outgoing,
 	}
-	if h.node != nil {
-		o.Others = h.node
-		o.Begin = func(ctx context.Context, object id.Object) error { return h.copies.StartEpoch(ctx, object) }
-		o.Committed = func(commits []storage.Commit) { h.copies.Committed(commits) }
+	if s.config.node != nil {
+		o.Others = s.config.node
+		o.Begin = func(ctx context.Context, object id.Object) error { return s.member.Replicator.StartEpoch(ctx, object) }
+		o.Committed = func(commits []storage.Commit) { s.member.Replicator.Committed(commits) }
 	}
-	h.Kernel = kernel.New(o)
-	h.budget.OnFull(h.Kernel.Shed)
-	p := sources.Options{Kernel: h.Kernel, Store: store, Log: c.Log, Limits: luahost.DefaultLimits(), Settings: c.Settings, Folder: scripts, Changes: h.changes}
-	p.RecordedCall = h.RecordedCall
-	p.Limits.Budget = h.budget
+	s.Kernel = kernel.New(o)
+	s.budget.OnFull(s.Kernel.Shed)
+}
+
+func (s *Server) createCluster() {
+	c := &s.config
 	local := membership.Local{
 		Station:  c.Station,
 		Version:  c.Version,
 		Folder:   clusterFolder(c.Data),
 		Settings: c.Cluster,
-		Load:     h.load,
-		Restart:  func() { h.anew(errAnew) },
+		Load:     s.load,
+		Restart:  func() { c.stop(errRestart) },
 	}
-	h.Cluster = &membership.Standalone{Local: local}
-	if h.node != nil {
-		h.copies = replication.New(replication.Options{
-			Station: c.Station, Folder: filepath.Join(clusterFolder(c.Data), "aside"), Registry: h.node.Registry, Dispatch: h.Kernel, Store: store, Peers: h.node, Log: c.Log, Changes: h.changes,
-			Finishing: h.scheduler.Finishing,
-		})
-		p.Registry, p.Founder, p.History = h.node.Registry, h.founds, h.node.Versions
-		p.AwaitPeers = h.node.AwaitPeers
-		h.Cluster = &membership.Member{Local: local, Node: h.node, Replicator: h.copies, MaxCallTime: h.Kernel.Limits.MaxTime}
+	if c.node == nil {
+		s.Cluster = &membership.Standalone{Local: local}
+		return
 	}
-	h.Sources = sources.New(p)
-	h.Jobs = &scheduler.Admin{
-		Queue:     scheduler.Queue{Kernel: h.Kernel},
-		Scheduler: h.scheduler,
-		Store:     store,
-		InService: h.Sources.CheckInService,
-		Elsewhere: h.Cluster.Elsewhere,
-		HasLeader: h.Cluster.HasLeader,
-		Disabled:  h.outgoing.Off,
-	}
-	h.Reader = logs.New(store, h.Sources)
-	if err := h.Sources.Open(ctx); err != nil {
-		h.Close()
-		return nil, err
-	}
-	h.unwatch = h.Sources.Watch(ctx)
-	if h.copies != nil {
-		h.copy(ctx)
-	}
-	if !h.outgoing.Off {
-		h.act(ctx)
-	}
-	return h, nil
+	replicator := replication.New(replication.Options{
+		Station:   c.Station,
+		Folder:    filepath.Join(local.Folder, "aside"),
+		Registry:  c.node.Registry,
+		Dispatch:  s.Kernel,
+		Store:     s.store,
+		Peers:     c.node,
+		Log:       s.log,
+		Changes:   s.Monitor.Changes,
+		Finishing: s.scheduler.Finishing,
+	})
+	s.member = &membership.Member{Local: local, Node: c.node, Replicator: replicator, MaxCallTime: s.Kernel.Limits.MaxTime}
+	s.Cluster = s.member
 }
 
-// act has objects act by themselves until ctx ends.
-func (h *Host) act(ctx context.Context) {
-	ctx, stop := context.WithCancel(ctx)
-	done := make(chan struct{})
-	o := scheduler.Options{Queue: h.Jobs.Queue, Store: h.Store, Here: h.Cluster.IsHome, Outgoing: h.outgoing, Log: h.log, Grace: settleTime / 2}
-	if h.data != "" {
-		o.Notes = filepath.Join(h.data, "running-jobs")
+func (s *Server) createSources(scripts *scriptdir.Folder) {
+	o := sources.Options{
+		Kernel:       s.Kernel,
+		Store:        s.store,
+		Log:          s.log,
+		Limits:       luahost.DefaultLimits(),
+		Settings:     s.config.Settings,
+		Folder:       scripts,
+		Changes:      s.Monitor.Changes,
+		RecordedCall: s.Monitor.RecordedCall,
 	}
+	o.Limits.Budget = s.budget
+	if s.member != nil {
+		o.Registry = s.member.Node.Registry
+		o.Founder = s.config.founder
+		o.History = s.member.Node.Versions
+		o.AwaitPeers = s.member.Node.AwaitPeers
+	}
+	s.Sources = sources.New(o)
+}
+
+func (s *Server) createJobAdmin() {
+	s.Jobs = &scheduler.Admin{
+		Queue:     scheduler.Queue{Kernel: s.Kernel},
+		Scheduler: s.scheduler,
+		Store:     s.store,
+		InService: s.Sources.CheckInService,
+		Elsewhere: s.Cluster.Elsewhere,
+		HasLeader: s.Cluster.HasLeader,
+		Disabled:  s.outgoing.Off,
+	}
+}
+
+func (s *Server) createViews() {
+	s.Logs = logs.New(s.store, s.Sources)
+	s.Views = observe.NewViews(observe.Options{
+		Station: s.config.Station,
+		Version: s.config.Version,
+		Data:    s.config.Data,
+		Log:     s.log,
+		Monitor: s.Monitor,
+		Kernel:  s.Kernel,
+		Budget:  s.budget,
+		Machine: s.machine,
+		Plugins: s.Plugins,
+		Sources: s.Sources,
+		Cluster: s.Cluster,
+		Checks:  []func(context.Context) []health.Reason{s.checkJobs, s.Sources.HealthReasons},
+	})
+}
+
+// checkJobs connects the scheduler to the health summary. The two packages are in the same layer.
+func (s *Server) checkJobs(ctx context.Context) (all []health.Reason) {
+	failed, err := s.Jobs.FailedJobs(ctx)
+	if err != nil { // storage is unhealthy, which is reported separately
+		s.log.Debug("not all failed jobs are known", "error", err)
+	}
+	for object, f := range failed {
+		all = append(all, health.JobsReason(object, f.Count, f.Since, f.Title, f.Error))
+	}
+	return all
+}
+
+// startJobs runs the scheduler until ctx ends or stopJobs is called.
+func (s *Server) startJobs(ctx context.Context) {
+	o := scheduler.Options{
+		Queue:    s.Jobs.Queue,
+		Store:    s.store,
+		Here:     s.Cluster.IsHome,
+		Outgoing: s.outgoing,
+		Log:      s.log,
+		Grace:    settleTime / 2,
+	}
+	if s.config.Data != "" {
+		o.Notes = filepath.Join(s.config.Data, "running-jobs")
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		h.scheduler.Run(ctx, o)
+		s.scheduler.Run(ctx, o)
 	}()
-	h.endJobs = sync.OnceFunc(func() {
-		stop()
+	s.stopJobs = sync.OnceFunc(func() {
+		cancel()
 		select {
 		case <-done:
-		case <-time.After(settleTime): // what still runs is as if it had not begun, and runs at the next start
+		case <-time.After(settleTime): // an unfinished job runs again at the next start
 		}
 	})
 }
 
-// copy copies the data of objects between stations until Close: what the last calls change is copied too.
-func (h *Host) copy(ctx context.Context) {
-	run, stop := context.WithCancel(context.WithoutCancel(ctx))
-	h.stopCopying = stop
-	h.copier.Go(func() {
-		if err := h.copies.Run(run); err != nil {
-			h.log.Error("replication has stopped because storage cannot list the objects; restart the station", "error", err)
+// startReplication runs the replicator until Close, beyond the end of ctx, so that the commits of the last calls reach the peers.
+func (s *Server) startReplication(ctx context.Context) {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := s.member.Replicator.Run(ctx); err != nil {
+			s.log.Error("replication has stopped because storage cannot list the objects; restart the station", "error", err)
 		}
 	})
+	s.stopReplication = func() {
+		cancel()
+		running.Wait()
+	}
 }
 
-// flushTime is how long a station that stops goes on sending what the others lack.
-const flushTime = 2 * time.Second
-
-// flush has the other stations get what the last calls and jobs have changed: they may go on with the objects.
-func (h *Host) flush() {
-	h.endJobs()
+// flush stops the jobs and sends the last commits to the peers, which may take over the objects.
+func (s *Server) flush() {
+	s.stopJobs()
 	ctx, cancel := context.WithTimeout(context.Background(), flushTime)
 	defer cancel()
-	h.copies.Flush(ctx)
-}
-
-// Close lets the calls that run finish, for a while. Storage must still be there.
-func (h *Host) Close() {
-	if h.unwatch != nil {
-		h.unwatch()
-	}
-	h.endJobs()
-	if h.stopCopying != nil {
-		h.stopCopying()
-	}
-	h.copier.Wait()
-	end, cancel := context.WithTimeout(context.Background(), settleTime)
-	defer cancel()
-	if err := h.Kernel.Close(end); err != nil {
-		h.log.Warn("calls were still running at the end", "error", err)
-	}
-	h.outgoing.Close()
-	h.budget.Close()
+	s.member.Replicator.Flush(ctx)
 }

@@ -288,3 +288,9 @@ func (o *Manager) CheckInService(object id.Object) error {
 	_, err := o.Find(object)
 	return err
 }
+
+// Current returns the source of an object or module. Errors: those of Lookup.
+func (o *Manager) Current(object id.Object) (s model.Source, isModule bool, err error) {
+	served, err := o.Lookup(object)
+	return served.Source, served.Script == nil, err
+}

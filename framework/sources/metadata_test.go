@@ -200,7 +200,7 @@ func TestReadsOfModules(t *testing.T) {
 	if diff, err := h.Diff(ctx, m, 1, 0); err != nil || !strings.Contains(string(diff), "\n-return 1\n") || !strings.Contains(string(diff), "\n+return 2\n") {
 		t.Errorf("diff: %s, %v", diff, err)
 	}
-	if _, err := logs.New(h.Store, h).Logs(ctx, storage.LogsQuery{Object: m, Limit: 10}); err != nil {
+	if _, err := logs.New(h.Store, h).Read(ctx, storage.LogsQuery{Object: m, Limit: 10}); err != nil {
 		t.Error(err)
 	}
 	if got := b.metadata(m); got.Path != "lib/util/m.lua" || got.Versions != 2 || got.Version != 2 || got.Methods != nil || got.Declared != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/luahost/routes"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -233,4 +234,13 @@ func (o *Manager) DeclaredBy(ctx context.Context, object id.Object) (*Declared, 
 		return &Declared{}, nil //nolint:nilerr // see above
 	}
 	return o.Declared(ctx, s.Script)
+}
+
+// Redaction returns the redaction rules that an object's script declares.
+func (o *Manager) Redaction(ctx context.Context, object id.Object) (observe.Redaction, error) {
+	d, err := o.DeclaredBy(ctx, object)
+	if err != nil {
+		return observe.Redaction{}, err
+	}
+	return observe.Redaction{Names: d.Redact, Routes: d.Routes, Unknown: d.Late}, nil
 }

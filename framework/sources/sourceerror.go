@@ -10,7 +10,9 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -163,4 +165,26 @@ func (o *Manager) SourceError(s Served) SourceError {
 		}
 	}
 	return t
+}
+
+// maxQuoted limits the bytes of an error message that a health problem quotes.
+const maxQuoted = 300
+
+// HealthReasons reports the source errors as health problems.
+func (o *Manager) HealthReasons(context.Context) (all []health.Reason) {
+	for object, t := range o.SourceErrors() {
+		r := health.Reason{Kind: health.ReasonScript, Grade: health.Warning, Object: object, Since: t.Time}
+		serves := fmt.Sprintf("version %d goes on", t.Serving)
+		if t.Serving == 0 {
+			r.Grade, serves = health.Critical, "no version runs"
+		}
+		at := t.File
+		if t.Line > 0 {
+			at = fmt.Sprintf("%s:%d", t.File, t.Line)
+		}
+		r.Problem = fmt.Sprintf("The file of %s is not in service (%s), and %s: %s: %s",
+			object, t.Kind, serves, at, health.Ended(textutil.Clip(t.Message, maxQuoted)))
+		all = append(all, r)
+	}
+	return all
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -174,7 +174,7 @@ func (c *Replicator) announceResolved(ctx context.Context, b Branch) {
 	inv := c.inventory()
 	inv.Resolved = []Branch{b}
 	inv.Heads = c.headsOf(inv.Resolved)
-	cluster.Gather(c.Peers.Active(), func(station id.Station) (struct{}, bool) {
+	fanout.Gather(c.Peers.Active(), func(station id.Station) (struct{}, bool) {
 		err := c.Peers.Request(ctx, station, resolvedPath, inv, &struct{}{})
 		if err != nil {
 			c.Log.Debug("a station will learn of a resolved conflict at its next sync", "station", station, "error", err)

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -77,7 +77,7 @@ func (c *Replicator) survey(ctx context.Context) map[id.Station]inventory {
 	defer cancel()
 	own := c.inventory()
 	digest := own.digest()
-	all := cluster.Gather(c.Peers.Active(), func(station id.Station) (inventory, bool) {
+	all := fanout.Gather(c.Peers.Active(), func(station id.Station) (inventory, bool) {
 		var theirs *inventory
 		err := c.Peers.Request(ctx, station, inventoryPath, digest, &theirs)
 		if err != nil {

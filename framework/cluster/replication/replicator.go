@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sync/singleflight"
 
-	"github.com/dbbasic/station/framework/cluster"
 	"github.com/dbbasic/station/framework/cluster/registry"
+	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/observe/changefeed"
@@ -251,17 +251,17 @@ func (c *Replicator) objectState(name id.Object) object {
 }
 
 // Handlers are what other stations ask, see cluster.Service.
-func (c *Replicator) Handlers() map[string]cluster.Handler {
-	all := map[string]cluster.Handler{
+func (c *Replicator) Handlers() map[string]fanout.Handler {
+	all := map[string]fanout.Handler{
 		storePath:     c.store,
-		positionsPath: cluster.Typed(c.positions),
-		yieldPath:     cluster.Typed(c.yield),
-		partPath:      cluster.Typed(c.part),
-		offerPath:     cluster.Typed(c.acceptBranch),
-		savedPath:     cluster.Typed(c.savedPiece),
-		inventoryPath: cluster.Typed(c.serveInventory),
-		applyPath:     cluster.Typed(c.applyConflict),
-		resolvedPath:  cluster.Typed(c.receiveTombstones),
+		positionsPath: fanout.Typed(c.positions),
+		yieldPath:     fanout.Typed(c.yield),
+		partPath:      fanout.Typed(c.part),
+		offerPath:     fanout.Typed(c.acceptBranch),
+		savedPath:     fanout.Typed(c.savedPiece),
+		inventoryPath: fanout.Typed(c.serveInventory),
+		applyPath:     fanout.Typed(c.applyConflict),
+		resolvedPath:  fanout.Typed(c.receiveTombstones),
 	}
 	for path, response := range all {
 		all[path] = func(ctx context.Context, from id.Station, request []byte) (any, error) {

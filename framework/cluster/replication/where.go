@@ -3,7 +3,7 @@ package replication
 import (
 	"context"
 
-	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -12,7 +12,7 @@ import (
 func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Station]lineage.CommitID {
 	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	all := cluster.Gather(c.Peers.Active(), func(station id.Station) (position lineage.CommitID, known bool) {
+	all := fanout.Gather(c.Peers.Active(), func(station id.Station) (position lineage.CommitID, known bool) {
 		var at map[id.Object]lineage.CommitID
 		err := c.Peers.Request(ctx, station, yieldPath, map[id.Object]uint64{object: 0}, &at) // not shared: others ask for epochs
 		position, known = at[object]

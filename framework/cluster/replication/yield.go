@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/internal/fanout"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -44,7 +44,7 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 				left = append(left, s.ID)
 			}
 		}
-		maps.Copy(replicas, cluster.Gather(left, func(station id.Station) (lineage.CommitID, bool) {
+		maps.Copy(replicas, fanout.Gather(left, func(station id.Station) (lineage.CommitID, bool) {
 			at, err := c.yields(station).request(ctx, object, epoch)
 			position, known := at[object]
 			return position, known && err == nil

@@ -171,7 +171,7 @@ func (w *world) pass(d time.Duration, failing ...id.Object) {
 	w.mu.Lock()
 	w.bad = nil
 	for _, object := range failing {
-		w.bad = append(w.bad, health.Reason{Kind: health.ReasonErrors, Grade: health.Bad, Object: object, Station: "s1", Problem: "Look at " + string(object) + "."})
+		w.bad = append(w.bad, health.Reason{Kind: health.ReasonErrors, Grade: health.Critical, Object: object, Station: "s1", Problem: "Look at " + string(object) + "."})
 	}
 	w.mu.Unlock()
 	time.Sleep(d)

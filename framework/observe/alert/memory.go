@@ -48,7 +48,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *m
 	blind := now.Sub(m.Judged) > takeover // nobody has looked for a while, so that nothing is known to have lasted
 	var fresh, rest []health.Reason
 	for _, r := range s.Reasons {
-		if r.Grade != health.Bad {
+		if r.Grade != health.Critical {
 			rest = append(rest, r)
 			continue
 		}

@@ -52,13 +52,13 @@ type Feed struct {
 	list   []Change // one without an Object was followed by another of the same thing
 	first  uint64   // the number of list[0]
 	given  uint64   // the highest number that Follow or Since has given
-	newest map[thing]uint64
+	newest map[changeKey]uint64
 	bytes  int
 	more   chan struct{} // closed at the next change; nil if nobody waits
 }
 
-// thing is what can change again and again.
-type thing struct {
+// changeKey is what can change again and again.
+type changeKey struct {
 	object id.Object
 	kind   Kind
 	name   string
@@ -74,7 +74,7 @@ func (f *Feed) Follow() uint64 {
 	defer f.mu.Unlock()
 	f.asked = time.Now()
 	if !f.followed.Load() {
-		f.unused = time.AfterFunc(keep, f.rest)
+		f.unused = time.AfterFunc(keep, f.expire)
 		f.forget()
 		f.followed.Store(true)
 	}
@@ -82,8 +82,8 @@ func (f *Feed) Follow() uint64 {
 	return f.given
 }
 
-// rest ends what Follow has begun, unless somebody has asked since.
-func (f *Feed) rest() {
+// expire ends what Follow has begun, unless somebody has asked since.
+func (f *Feed) expire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if left := keep - time.Since(f.asked); left > 0 {
@@ -107,7 +107,7 @@ func (f *Feed) Forget() {
 
 func (f *Feed) forget() {
 	f.first = f.last() + 2 // the number between is that of what is not known
-	f.list, f.newest, f.bytes = nil, map[thing]uint64{}, 0
+	f.list, f.newest, f.bytes = nil, map[changeKey]uint64{}, 0
 }
 
 func (f *Feed) last() uint64 { return f.first + uint64(len(f.list)) - 1 }
@@ -119,14 +119,14 @@ func (f *Feed) wake() {
 	}
 }
 
-// Tell adds a change, if somebody follows.
-func (f *Feed) Tell(c Change) {
+// Publish adds a change, if somebody follows.
+func (f *Feed) Publish(c Change) {
 	if !f.Followed() {
 		return
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.tell(&c)
+	f.add(&c)
 	for len(f.list) > maxNumber || f.bytes > maxBytes {
 		f.drop(f.first)
 		f.list = f.list[1:]
@@ -136,14 +136,14 @@ func (f *Feed) Tell(c Change) {
 }
 
 // Touch tells that an object has another version or home, was made, or is gone.
-func (f *Feed) Touch(object id.Object) { f.Tell(Change{Object: object, Kind: Object}) }
+func (f *Feed) Touch(object id.Object) { f.Publish(Change{Object: object, Kind: Object}) }
 
-func (f *Feed) tell(c *Change) {
+func (f *Feed) add(c *Change) {
 	if len(c.Key.Value) > maxValue {
 		c.Key.Value = nil
 	}
 	if c.Kind != Entry {
-		t := thing{c.Object, c.Kind, c.Name}
+		t := changeKey{c.Object, c.Kind, c.Name}
 		if before := f.newest[t]; before > f.given { // nobody has got that one yet
 			old := &f.list[before-f.first]
 			f.bytes += size(c) - size(old)
@@ -166,7 +166,7 @@ func (f *Feed) drop(number uint64) {
 	}
 	f.bytes -= size(c)
 	if c.Kind != Entry {
-		delete(f.newest, thing{c.Object, c.Kind, c.Name})
+		delete(f.newest, changeKey{c.Object, c.Kind, c.Name})
 	}
 	*c = Change{}
 }
@@ -188,13 +188,13 @@ type Page struct {
 }
 
 // Since gives the changes behind a number, in their order, up to so many and about so many bytes.
-func (f *Feed) Since(number uint64, most, bytes int) (p Page) {
+func (f *Feed) Since(number uint64, limit, bytes int) (p Page) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if number+1 < f.first || number > f.last() {
 		return Page{Missed: true}
 	}
-	for p.Last = number; p.Last < f.last() && len(p.Changes) < most && bytes > 0; p.Last++ {
+	for p.Last = number; p.Last < f.last() && len(p.Changes) < limit && bytes > 0; p.Last++ {
 		if c := &f.list[p.Last+1-f.first]; c.Object != "" {
 			p.Changes = append(p.Changes, *c)
 			bytes -= size(c)

@@ -27,17 +27,17 @@ func since(f *changefeed.Feed, number uint64) (string, changefeed.Page) {
 // TestFeed: of several changes of a key each follower gets the last one, once.
 func TestFeed(t *testing.T) {
 	f := new(changefeed.Feed)
-	f.Tell(key("x", "nobody follows"))
+	f.Publish(key("x", "nobody follows"))
 	begin := f.Follow()
 	for i := range 100_000 {
-		f.Tell(key("n", fmt.Sprint(i)))
+		f.Publish(key("n", fmt.Sprint(i)))
 	}
-	f.Tell(key("m", "1"))
+	f.Publish(key("m", "1"))
 	got, first := since(f, begin)
 	if got != "n=99999 m=1" {
 		t.Errorf("the first follower got %q", got)
 	}
-	f.Tell(key("n", "0"))
+	f.Publish(key("n", "0"))
 	select {
 	case <-first.More:
 	default:
@@ -49,7 +49,7 @@ func TestFeed(t *testing.T) {
 	if got, _ := since(f, begin); got != "m=1 n=0" {
 		t.Errorf("a slower one got %q", got)
 	}
-	f.Tell(key("long", strings.Repeat("x", 2000)))
+	f.Publish(key("long", strings.Repeat("x", 2000)))
 	if got, _ := since(f, first.Last); got != "n=0 long=" {
 		t.Errorf("a long value came as %.50q", got)
 	}
@@ -59,9 +59,9 @@ func TestFeed(t *testing.T) {
 func TestFeedBegins(t *testing.T) {
 	f := new(changefeed.Feed)
 	f.Follow()
-	f.Tell(key("n", "1"))
+	f.Publish(key("n", "1"))
 	begin := f.Follow()
-	f.Tell(key("n", "2"))
+	f.Publish(key("n", "2"))
 	if got, _ := since(f, begin); got != "n=2" {
 		t.Errorf("he got %q", got)
 	}
@@ -73,7 +73,7 @@ func TestFeedForgets(t *testing.T) {
 		f := new(changefeed.Feed)
 		begin := f.Follow()
 		for i := range 20_000 {
-			f.Tell(key(fmt.Sprint(i), "1"))
+			f.Publish(key(fmt.Sprint(i), "1"))
 		}
 		if _, p := since(f, begin); !p.Missed {
 			t.Error("20,000 changes are remembered")

@@ -8,7 +8,7 @@ import (
 
 // Health says what a station needs to answer calls, and whether it has it.
 type Health struct {
-	Checks []Check // each of CheckPlugins, CheckStorage and CheckRegistry once, in this order, and CheckCopies in a cluster
+	Checks []Check // each of CheckPlugins, CheckStorage and CheckRegistry once, in this order, and CheckReplicas in a cluster
 }
 
 // Disk is the room on a disk, in bytes.
@@ -26,7 +26,7 @@ const (
 	CheckPlugins  = "plugins"     // all are up and well
 	CheckStorage  = "storage"     // it takes changes
 	CheckRegistry = "registry"    // it takes changes: of source versions, and in a cluster of its members
-	CheckCopies   = "replication" // the station has caught up with its peers since it started
+	CheckReplicas = "replication" // the station has caught up with its peers since it started
 )
 
 // Check returns the check with the given name, or nil if there is none.

@@ -8,7 +8,7 @@ import (
 
 // Summary says whether all is well, on all stations of the cluster.
 type Summary struct {
-	Grade    Grade  // the worst of the reasons; Well without one
+	Grade    Grade  // the worst of the reasons; OK if there is none
 	Sentence string // for people
 	Reasons  []Reason
 	Others   int // reasons that are not listed
@@ -19,9 +19,9 @@ type Grade string
 
 // The grades.
 const (
-	Well    Grade = "ok"
-	Warning Grade = "warning"  // somebody should look at it some time
-	Bad     Grade = "critical" // calls or jobs fail, or will soon
+	OK       Grade = "ok"
+	Warning  Grade = "warning"  // somebody should look at it some time
+	Critical Grade = "critical" // calls or jobs fail, or will soon
 )
 
 // Reason is one thing that is not well.
@@ -49,16 +49,16 @@ type ReasonKind string
 
 // The kinds, the worst first.
 const (
-	ReasonPlugin     ReasonKind = "plugin"      // is down or not well
-	ReasonDisk       ReasonKind = "disk"        // has little room
-	ReasonStation    ReasonKind = "station"     // does not answer
-	ReasonCluster    ReasonKind = "cluster"     // has no leader, or a station takes no full part in it
-	ReasonErrors     ReasonKind = "errors"      // calls of an object fail
-	ReasonJobs       ReasonKind = "jobs"        // of an object have failed permanently
-	ReasonMails      ReasonKind = "email"       // the station refused to send an object's emails
-	ReasonWaiting    ReasonKind = "waiting"     // calls of an object wait for long
-	ReasonEarlier    ReasonKind = "past_errors" // calls of an object failed within a day, but not now
-	ReasonScript     ReasonKind = "script"      // an object does not run what its file holds
-	ReasonCopies     ReasonKind = "replication" // a station's replicas are behind
-	ReasonProcessors ReasonKind = "cpu"         // a station's CPUs are saturated
+	ReasonPlugin   ReasonKind = "plugin"      // is down or not well
+	ReasonDisk     ReasonKind = "disk"        // has little room
+	ReasonStation  ReasonKind = "station"     // does not answer
+	ReasonCluster  ReasonKind = "cluster"     // has no leader, or a station takes no full part in it
+	ReasonErrors   ReasonKind = "errors"      // calls of an object fail
+	ReasonJobs     ReasonKind = "jobs"        // of an object have failed permanently
+	ReasonEmails   ReasonKind = "email"       // the station refused to send an object's emails
+	ReasonWaiting  ReasonKind = "waiting"     // calls of an object wait for long
+	ReasonEarlier  ReasonKind = "past_errors" // calls of an object failed within a day, but not now
+	ReasonScript   ReasonKind = "script"      // an object does not run what its file holds
+	ReasonReplicas ReasonKind = "replication" // a station's replicas are behind
+	ReasonCPU      ReasonKind = "cpu"         // a station's CPUs are saturated
 )

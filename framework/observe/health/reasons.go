@@ -10,14 +10,14 @@ import (
 // Reasons says what a station lacks.
 func Reasons(h Health) (all []Reason) {
 	kinds := map[string]ReasonKind{
-		CheckPlugins: ReasonPlugin, CheckStorage: ReasonPlugin, CheckRegistry: ReasonCluster, CheckCopies: ReasonCopies,
+		CheckPlugins: ReasonPlugin, CheckStorage: ReasonPlugin, CheckRegistry: ReasonCluster, CheckReplicas: ReasonReplicas,
 	}
 	for _, c := range h.Checks {
 		if c.Problem == "" || c.Name == CheckStorage { // its plugin is not well then
 			continue
 		}
-		r := Reason{Kind: kinds[c.Name], Grade: Bad, Problem: c.Problem}
-		if c.Minor || c.Name == CheckCopies {
+		r := Reason{Kind: kinds[c.Name], Grade: Critical, Problem: c.Problem}
+		if c.Minor || c.Name == CheckReplicas {
 			r.Grade = Warning
 		}
 		all = append(all, r)
@@ -41,7 +41,7 @@ func DiskReasons(d Disk, err error) []Reason {
 	case d.Free >= lowBytes || d.Free >= d.Total/lowPart:
 		return nil
 	case d.Free < veryLowBytes && d.Free < d.Total/veryLowPart:
-		r.Grade = Bad
+		r.Grade = Critical
 	}
 	r.Problem = fmt.Sprintf("The disk of the data folder has %d MiB left, of %d. If it is full, the station saves nothing and calls fail. Make room: "+
 		"\"station ls -l\" says what objects take, and log_retention removes old log entries.", d.Free>>20, d.Total>>20)
@@ -57,7 +57,7 @@ func BusyReasons(since time.Time) []Reason {
 		return nil
 	}
 	return []Reason{{
-		Kind: ReasonProcessors, Grade: Warning, Since: since,
+		Kind: ReasonCPU, Grade: Warning, Since: since,
 		Problem: fmt.Sprintf("CPU usage has been high for %s, so calls are slower.", Duration(time.Since(since))),
 		Advice:  `"station top --sort busy" says which objects are called most.`,
 	}}
@@ -95,14 +95,14 @@ func ErrorsAdvice(object id.Object) string {
 	return fmt.Sprintf("\"station logs %s --level error\" says why.", object)
 }
 
-// MailReason says when the station refused mails of an object, and why the last one.
-func MailReason(object id.Object, count uint64, first, last, now time.Time, why string) Reason {
+// EmailReason says when the station refused mails of an object, and why the last one.
+func EmailReason(object id.Object, count uint64, first, last, now time.Time, why string) Reason {
 	failed := fmt.Sprintf("An email from %s was not sent", object)
 	if count > 1 {
 		failed = fmt.Sprintf("%d emails from %s were not sent", count, object)
 	}
 	return Reason{
-		Kind: ReasonMails, Grade: Warning, Object: object, Since: first, Weight: count,
+		Kind: ReasonEmails, Grade: Warning, Object: object, Since: first, Weight: count,
 		Problem: fmt.Sprintf("%s %s: %s", failed, span(count, first, last, now), Ended(why)),
 	}
 }
@@ -125,5 +125,22 @@ func day(t, now time.Time) string {
 		return "yesterday"
 	default:
 		return t.Format("2 January")
+	}
+}
+
+// JobsReason reports that count jobs of an object have failed permanently. title and failure describe the last of them.
+func JobsReason(object id.Object, count int, since time.Time, title, failure string) Reason {
+	many, them := "A job", "it"
+	if count > 1 {
+		many, them = fmt.Sprintf("%d jobs", count), "them"
+	}
+	return Reason{
+		Kind:    ReasonJobs,
+		Grade:   Critical,
+		Object:  object,
+		Since:   since,
+		Weight:  uint64(count),
+		Problem: fmt.Sprintf("%s of %s failed permanently, the last one: %s: %s", many, object, title, Ended(failure)),
+		Advice:  fmt.Sprintf("Run \"station jobs retry %s\", or \"station jobs cancel %[1]s\" to forget %s.", object, them),
 	}
 }

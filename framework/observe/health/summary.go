@@ -21,12 +21,12 @@ var phrases = []struct {
 	{ReasonCluster, "the station %s has a problem with its cluster", "%d stations have a problem with their cluster"},
 	{ReasonErrors, "the object %s has errors", "%d objects have errors"},
 	{ReasonJobs, "a job of %s has failed permanently", "jobs of %d objects have failed permanently"},
-	{ReasonMails, "emails from %s were not sent", "emails from %d objects were not sent"},
+	{ReasonEmails, "emails from %s were not sent", "emails from %d objects were not sent"},
 	{ReasonWaiting, "calls of %s wait for long", "calls of %d objects wait for long"},
 	{ReasonEarlier, "the object %s had errors", "%d objects had errors"},
 	{ReasonScript, "the object %s does not run what its file holds", "%d objects do not run what their files hold"},
-	{ReasonCopies, "the replicas on %s are behind", "the replicas on %d stations are behind"},
-	{ReasonProcessors, "CPU usage on %s is high", "CPU usage on %d stations is high"},
+	{ReasonReplicas, "the replicas on %s are behind", "the replicas on %d stations are behind"},
+	{ReasonCPU, "CPU usage on %s is high", "CPU usage on %d stations is high"},
 }
 
 // maxPhrases is how many a sentence has.
@@ -47,7 +47,7 @@ func Summarize(reasons []Reason) Summary {
 		return again
 	})
 	if len(reasons) == 0 {
-		return Summary{Grade: Well, Sentence: "No problems found."}
+		return Summary{Grade: OK, Sentence: "No problems found."}
 	}
 	listed := min(len(reasons), maxReasons)
 	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}
@@ -64,7 +64,7 @@ func worse(a, b Reason) int {
 }
 
 func rank(g Grade) int {
-	return slices.Index([]Grade{Well, Warning, Bad}, g)
+	return slices.Index([]Grade{OK, Warning, Critical}, g)
 }
 
 func kindRank(kind ReasonKind) int {

@@ -14,20 +14,20 @@ func TestSentence(t *testing.T) {
 	about := func(kind ReasonKind, grade Grade, object id.Object, station id.Station) Reason {
 		return Reason{Kind: kind, Grade: grade, Object: object, Station: station}
 	}
-	shop, news := about(ReasonErrors, Bad, "shop", "s1"), about(ReasonErrors, Warning, "news", "s1")
-	disk, gone := about(ReasonDisk, Warning, "", "s1"), about(ReasonStation, Bad, "", "s2")
+	shop, news := about(ReasonErrors, Critical, "shop", "s1"), about(ReasonErrors, Warning, "news", "s1")
+	disk, gone := about(ReasonDisk, Warning, "", "s1"), about(ReasonStation, Critical, "", "s2")
 	for _, c := range []struct {
 		reasons []Reason
 		grade   Grade
 		want    string
 	}{
-		{nil, Well, "No problems found."},
+		{nil, OK, "No problems found."},
 		{[]Reason{disk}, Warning, "The disk of s1 is almost full."},
-		{[]Reason{disk, news, gone, shop}, Bad, "The station s2 does not answer, 2 objects have errors and the disk of s1 is almost full."},
-		{[]Reason{shop, about(ReasonErrors, Warning, "shop", "s2")}, Bad, "The object shop has errors."}, // it has moved
+		{[]Reason{disk, news, gone, shop}, Critical, "The station s2 does not answer, 2 objects have errors and the disk of s1 is almost full."},
+		{[]Reason{shop, about(ReasonErrors, Warning, "shop", "s2")}, Critical, "The object shop has errors."}, // it has moved
 		{[]Reason{about(ReasonEarlier, Warning, "news", "s2"), news}, Warning, "The object news has errors."},
 		{
-			[]Reason{disk, shop, gone, about(ReasonJobs, Bad, "shop", "s1")}, Bad,
+			[]Reason{disk, shop, gone, about(ReasonJobs, Critical, "shop", "s1")}, Critical,
 			"The station s2 does not answer, the object shop has errors, a job of shop has failed permanently and more is wrong.",
 		},
 		{[]Reason{about("new", Warning, "", "s3")}, Warning, "There is a problem with s3."},
@@ -38,7 +38,7 @@ func TestSentence(t *testing.T) {
 	}
 	many := make([]Reason, maxReasons+7)
 	for i := range many {
-		many[i] = about(ReasonErrors, Bad, id.Object(strings.Repeat("o", i+1)), "s1")
+		many[i] = about(ReasonErrors, Critical, id.Object(strings.Repeat("o", i+1)), "s1")
 		many[i].Weight = uint64(i)
 	}
 	if s := Summarize(many); len(s.Reasons) != maxReasons || s.Others != 7 || s.Reasons[0].Weight != maxReasons+6 || s.Sentence != "107 objects have errors." {
@@ -52,8 +52,8 @@ func TestDiskReasons(t *testing.T) {
 		free, total uint64 // MiB
 		want        Grade
 	}{
-		{500, 1000, ""}, {99, 1000, Warning}, {49, 1000, Bad}, {0, 4, Bad},
-		{30 << 10, 4 << 20, ""}, {10 << 10, 4 << 20, Warning}, {1 << 10, 4 << 20, Bad},
+		{500, 1000, ""}, {99, 1000, Warning}, {49, 1000, Critical}, {0, 4, Critical},
+		{30 << 10, 4 << 20, ""}, {10 << 10, 4 << 20, Warning}, {1 << 10, 4 << 20, Critical},
 	} {
 		grade := Grade("")
 		for _, r := range DiskReasons(Disk{Free: c.free << 20, Total: c.total << 20}, nil) {
@@ -90,7 +90,7 @@ func TestEarlier(t *testing.T) {
 // TestMailReason: it says how many mails are lost, and what to do.
 func TestMailReason(t *testing.T) {
 	now := time.Date(2026, 12, 24, 8, 0, 0, 0, time.UTC)
-	r := MailReason("shop", 870, now.Add(-10*time.Hour), now.Add(-5*time.Hour), now, "too many: send it later")
+	r := EmailReason("shop", 870, now.Add(-10*time.Hour), now.Add(-5*time.Hour), now, "too many: send it later")
 	if want := "870 emails from shop were not sent since yesterday at 22:00, the last one today at 03:00 UTC: too many: send it later."; r.Problem != want {
 		t.Errorf("%s\nwant %s", r.Problem, want)
 	}

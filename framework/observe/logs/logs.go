@@ -36,8 +36,8 @@ func New(store Store, objects Objects) *Reader {
 	return &Reader{store: store, objects: objects, reads: make(chan struct{}, maxReads)}
 }
 
-// Logs reads a page of an object's log, or of the logs of all objects and modules where the query names none.
-func (r *Reader) Logs(ctx context.Context, q storage.LogsQuery) (Page, error) {
+// Read reads a page of an object's log, or of the logs of all objects and modules where the query names none.
+func (r *Reader) Read(ctx context.Context, q storage.LogsQuery) (Page, error) {
 	if q.Object == "" {
 		return r.all(ctx, q)
 	}

@@ -25,9 +25,9 @@ type list struct {
 // call is a call that is kept.
 type call struct {
 	model.EndedCall
-	kept *kept // what a repetition needs; nil if the call has not failed
-	size int   // bytes that it takes
-	of   *list
+	recording *recording // what a repetition needs; nil if the call has not failed
+	size      int        // bytes that it takes
+	of        *list
 
 	next          *call // the next newer one of the object
 	before, after *call // those that are older and newer, of all objects
@@ -37,18 +37,18 @@ type call struct {
 func (r *ring) add(to *list, c call) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var new *call // has the memory of one that is dropped, if any is
+	var added *call // has the memory of one that is dropped, if any is
 	for to.n == PerObject || r.size > 0 && r.size+c.size > r.limit {
-		if new = r.oldest; to.n == PerObject {
-			new = r.stale(to)
+		if added = r.oldest; to.n == PerObject {
+			added = r.stale(to)
 		}
-		r.drop(new)
+		r.drop(added)
 	}
-	if new == nil {
-		new = &call{}
+	if added == nil {
+		added = &call{}
 	}
-	*new = c
-	r.append(to, new)
+	*added = c
+	r.append(to, added)
 }
 
 // stale gives the call of an object that makes room for another one. Those at which somebody looks go behind the others, as in
@@ -56,7 +56,7 @@ func (r *ring) add(to *list, c call) {
 func (r *ring) stale(l *list) *call {
 	for range l.n {
 		old := l.oldest
-		if !old.kept.isLookedAt() {
+		if !old.recording.isLookedAt() {
 			break
 		}
 		r.drop(old)
@@ -66,20 +66,20 @@ func (r *ring) stale(l *list) *call {
 }
 
 // append puts a call behind all others. The caller holds r.mu.
-func (r *ring) append(to *list, new *call) {
-	new.of, new.next, new.before, new.after = to, nil, r.newest, nil
+func (r *ring) append(to *list, added *call) {
+	added.of, added.next, added.before, added.after = to, nil, r.newest, nil
 	if r.newest == nil {
-		r.oldest = new
+		r.oldest = added
 	} else {
-		r.newest.after = new
+		r.newest.after = added
 	}
 	if to.newest == nil {
-		to.oldest = new
+		to.oldest = added
 	} else {
-		to.newest.next = new
+		to.newest.next = added
 	}
-	r.newest, to.newest = new, new
-	r.size += new.size
+	r.newest, to.newest = added, added
+	r.size += added.size
 	to.n++
 }
 

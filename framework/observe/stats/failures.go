@@ -54,7 +54,7 @@ func (p *part) countFailure(object id.Object, version uint64, at time.Time) {
 }
 
 // CountRefusedEmail records an email that the station refused.
-func (f *Figures) CountRefusedEmail(object id.Object, reason string, at time.Time) {
+func (f *Collector) CountRefusedEmail(object id.Object, reason string, at time.Time) {
 	p := f.part(object)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -65,7 +65,7 @@ func (f *Figures) CountRefusedEmail(object id.Object, reason string, at time.Tim
 }
 
 // Failures returns the objects with a streak that has not ended at now. Streaks that have ended are zero.
-func (f *Figures) Failures(now time.Time) map[id.Object]Failures {
+func (f *Collector) Failures(now time.Time) map[id.Object]Failures {
 	all := map[id.Object]Failures{}
 	for i := range f.parts {
 		p := &f.parts[i]

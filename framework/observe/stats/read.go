@@ -16,7 +16,7 @@ type Window struct {
 	Last  int64 `json:"last"`
 }
 
-// NewWindow gives the minutes from a time until now, of those that a Figures keeps.
+// NewWindow gives the minutes from a time until now, of those that a Collector keeps.
 func NewWindow(since, now time.Time) Window {
 	last := now.Unix() / 60
 	return Window{First: min(max(since.Unix()/60, last-Minutes+1), last), Last: last}
@@ -28,7 +28,7 @@ type Sum struct {
 	Minutes   []CallCount `json:"minutes"`
 	Times     Times       `json:"times"`
 	LastError int64       `json:"last_error"` // in seconds since 1970; 0 without one
-	Queued    int         `json:"queued"`     // calls that wait now, which a Figures does not know
+	Queued    int         `json:"queued"`     // calls that wait now, which a Collector does not know
 }
 
 func (s *Sum) add(r *row) {
@@ -85,13 +85,13 @@ func compare(by Order, a, b named) int {
 }
 
 // First gives the objects that come first, so many at most.
-func (f *Figures) First(w Window, by Order, most int) []id.Object {
-	if most == 0 {
+func (f *Collector) First(w Window, by Order, limit int) []id.Object {
+	if limit == 0 {
 		return nil
 	}
 	var first []named
 	for i := range f.parts {
-		first = f.parts[i].addFirst(first, w, by, most)
+		first = f.parts[i].addFirst(first, w, by, limit)
 	}
 	objects := make([]id.Object, len(first))
 	for i, n := range first {
@@ -101,7 +101,7 @@ func (f *Figures) First(w Window, by Order, most int) []id.Object {
 }
 
 // addFirst adds the objects of a part to those that come first.
-func (p *part) addFirst(first []named, w Window, by Order, most int) []named {
+func (p *part) addFirst(first []named, w Window, by Order, limit int) []named {
 	order := func(a, b named) int { return compare(by, a, b) }
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,12 +111,12 @@ func (p *part) addFirst(first []named, w Window, by Order, most int) []named {
 		for r := range r.in(w) {
 			n.add(r)
 		}
-		if n.Calls == 0 || len(first) == most && order(first[most-1], n) < 0 {
+		if n.Calls == 0 || len(first) == limit && order(first[limit-1], n) < 0 {
 			continue
 		}
 		at, _ := slices.BinarySearchFunc(first, n, order)
 		first = slices.Insert(first, at, n)
-		first = first[:min(len(first), most)]
+		first = first[:min(len(first), limit)]
 		n.Sum = new(Sum)
 	}
 	return first
@@ -149,7 +149,7 @@ func NewSums(w Window) *Sums {
 }
 
 // Sums gives the calls of all objects together, and of each of these.
-func (f *Figures) Sums(w Window, objects []id.Object) *Sums {
+func (f *Collector) Sums(w Window, objects []id.Object) *Sums {
 	s := NewSums(w)
 	of := map[*part][]id.Object{}
 	for _, object := range objects {
@@ -164,7 +164,7 @@ func (f *Figures) Sums(w Window, objects []id.Object) *Sums {
 }
 
 // OfVersion gives the calls of one version of an object; none if they take too much memory.
-func (f *Figures) OfVersion(w Window, object id.Object, version uint64) CallCount {
+func (f *Collector) OfVersion(w Window, object id.Object, version uint64) CallCount {
 	p, s := f.part(object), Sum{}
 	p.mu.Lock()
 	defer p.mu.Unlock()

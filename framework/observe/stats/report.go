@@ -32,7 +32,7 @@ type Report struct {
 	Objects      []ObjectStats
 	Others       CallCount    // the calls of objects that are not listed
 	ObjectsSince time.Time    // the figures of objects lack calls before this time, see package figures; zero if they have all
-	Silent       []id.Station // do not answer: their calls are missing
+	Unreachable  []id.Station // do not answer: their calls are missing
 }
 
 // CallStats says how some calls went.

@@ -22,35 +22,35 @@ const (
 	overhead = 16
 )
 
-// kept is what it takes to repeat a call.
-type kept struct {
+// recording is what it takes to repeat a call.
+type recording struct {
 	id      string     // see host.EndedCall.CallID
 	warning string     // see host.Sent.Warning
 	call    model.Call // without a body that is too large
 	answers model.Memo
 	size    int // bytes of the body, or of the fields of a multipart form
 
-	repeated atomic.Pointer[repetition] // the last one for real; nil if there was none
-	looked   atomic.Int64               // when somebody last tried to repeat it, in seconds since 1970
+	repeated atomic.Pointer[replay] // the last one for real; nil if there was none
+	looked   atomic.Int64           // when somebody last tried to repeat it, in seconds since 1970
 }
 
 // lookTime is how long a call outlives newer ones after somebody has repeated it: he may be mending the script.
 const lookTime = time.Hour
 
-func (k *kept) isLookedAt() bool {
+func (k *recording) isLookedAt() bool {
 	return k != nil && time.Since(time.Unix(k.looked.Load(), 0)) < lookTime
 }
 
-// repetition says when a call was made again, and with which request id.
-type repetition struct {
+// replay says when a call was made again, and with which request id.
+type replay struct {
 	at time.Time
 	as string
 }
 
-// keep keeps what a repetition needs, and says how many bytes that takes.
-func keep(e *kernel.CallEvent) (k *kept, size int) {
+// record keeps what a repetition needs, and says how many bytes that takes.
+func record(e *kernel.CallEvent) (k *recording, size int) {
 	sent := *e.Call
-	k = &kept{id: id.NewRequest(), warning: warning(e), size: len(sent.Body)}
+	k = &recording{id: id.NewRequest(), warning: warning(e), size: len(sent.Body)}
 	if k.size == 0 {
 		for _, f := range sent.Form {
 			k.size += len(f.Name) + len(f.Value)
@@ -60,7 +60,7 @@ func keep(e *kernel.CallEvent) (k *kept, size int) {
 		sent.Body, sent.Form = nil, nil
 	}
 	k.call, size = clone(&sent)
-	size += int(unsafe.Sizeof(*k)+unsafe.Sizeof(repetition{})) + id.MaxLength // those of a repetition, which may come
+	size += int(unsafe.Sizeof(*k)+unsafe.Sizeof(replay{})) + id.MaxLength // those of a repetition, which may come
 	size += len(k.id) + len(k.warning) + 2*overhead
 	if n := e.Memo.Size(); n <= maxAnswers {
 		k.answers = e.Memo.Clone()
@@ -89,7 +89,7 @@ func warning(e *kernel.CallEvent) string {
 
 // hasID reports whether name is the call's request id or call id.
 func (c *call) hasID(name string) bool {
-	return c.RequestID == name || c.kept != nil && c.kept.id == name
+	return c.RequestID == name || c.recording != nil && c.recording.id == name
 }
 
 // list returns the call for a listing, unmasked. Unless whole is set, it leaves out the query, headers and body.
@@ -98,7 +98,7 @@ func (c *call) list(whole bool) model.EndedCall {
 	if !whole {
 		listed.Omitted, listed.Query = true, ""
 	}
-	k := c.kept
+	k := c.recording
 	if k == nil {
 		return listed
 	}
@@ -119,7 +119,7 @@ func (c *call) list(whole bool) model.EndedCall {
 
 // lost says why a call cannot be repeated; empty if it can.
 func (c *call) lost() string {
-	switch k := c.kept; {
+	switch k := c.recording; {
 	case k == nil:
 		return fmt.Sprintf("it ended with the status %d, and headers and body are kept only of calls that fail.", c.Status)
 	case len(k.call.Uploads) > 0:

@@ -1,4 +1,4 @@
-package server
+package observe_test
 
 import (
 	"bytes"
@@ -24,7 +24,7 @@ const chatty = `function GET(request) log.info(request.text or "said", { n = req
 function PUT() state.set("n", 1) return "ok" end`
 
 func (b *bench) say(object id.Object, text string) error {
-	_, err := b.invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Query: []model.Field{{Name: "text", Value: text}}})
+	_, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Query: []model.Field{{Name: "text", Value: text}}})
 	return err
 }
 
@@ -52,7 +52,7 @@ func (b *bench) stored(object id.Object, micros []int64, text func(i int) string
 func (b *bench) walk(q storage.LogsQuery) (list []string) {
 	b.t.Helper()
 	for range 10_000 {
-		p, err := b.Logs(b.t.Context(), q)
+		p, err := b.Logs.Read(b.t.Context(), q)
 		b.must(err)
 		if len(p.Entries) > q.Limit {
 			b.t.Fatalf("a page has %d entries, the limit is %d", len(p.Entries), q.Limit)
@@ -115,11 +115,11 @@ func TestAllLogs(t *testing.T) {
 	b.restart() // which has the kernel see what was stored past it
 	b.must(b.say("b", "new b"))
 	b.must(b.say("a", "new a"))
-	if p, err := b.Logs(t.Context(), storage.LogsQuery{Limit: 2}); err != nil || !slices.Equal(texts(p), []string{"a new a", "b new b"}) {
+	if p, err := b.Logs.Read(t.Context(), storage.LogsQuery{Limit: 2}); err != nil || !slices.Equal(texts(p), []string{"a new a", "b new b"}) {
 		t.Errorf("the newest are %q, %v", texts(p), err)
 	}
 	for _, q := range []storage.LogsQuery{{}, {Limit: 1, Cursor: "x"}, {Limit: 1, Cursor: "1.1x"}, {Limit: 1, Cursor: "1.-1"}, {Limit: 1, Levels: []storage.Level{"LOUD"}}} {
-		if _, err := b.Logs(t.Context(), q); !errs.Is(err, errs.Invalid) {
+		if _, err := b.Logs.Read(t.Context(), q); !errs.Is(err, errs.Invalid) {
 			t.Errorf("the query %+v gave %v", q, err)
 		}
 	}
@@ -157,7 +157,7 @@ func TestAllLogsChange(t *testing.T) {
 	newest := func(want ...string) {
 		t.Helper()
 		for _, limit := range []int{1, len(want)} {
-			p, err := b.Logs(t.Context(), storage.LogsQuery{Limit: limit})
+			p, err := b.Logs.Read(t.Context(), storage.LogsQuery{Limit: limit})
 			if err != nil || !slices.Equal(texts(p), want[:limit]) {
 				t.Errorf("the newest %d are %q, %v; want %q", limit, texts(p), err, want)
 			}

@@ -51,7 +51,7 @@ func TestARepeatedCallStays(t *testing.T) {
 	for i := range 10 * recorder.PerObject {
 		add(c, &l, 500, model.Call{RequestID: fmt.Sprint(i)})
 		if i < 2 || i%90 == 0 { // all of these are kept from then on
-			if _, _, err := c.Repeat(&l, fmt.Sprint(i)); err != nil {
+			if _, _, err := c.Recorded(&l, fmt.Sprint(i)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -125,7 +125,7 @@ func TestACallIsRepeatedOnlyIfAllOfItWasKept(t *testing.T) {
 	add(c, &l, 500, model.Call{RequestID: "upload", Uploads: []model.Uploaded{{Name: "cat.png"}}})
 	body[0] = '!'
 	for range 2 {
-		call, _, err := c.Repeat(&l, "failed")
+		call, _, err := c.Recorded(&l, "failed")
 		if err != nil || string(call.Body) != `{"n":1}` || call.Method != "POST" {
 			t.Fatalf("the call that failed is %+v, %v", call, err)
 		}
@@ -138,7 +138,7 @@ func TestACallIsRepeatedOnlyIfAllOfItWasKept(t *testing.T) {
 	for requestID, want := range map[string]string{
 		"well": "status 200", "large": "65537 bytes", "upload": `"cat.png"`, "other": `no call "other"`,
 	} {
-		if _, _, err := c.Repeat(&l, requestID); err == nil || !strings.Contains(errs.From(err).Text(), want) {
+		if _, _, err := c.Recorded(&l, requestID); err == nil || !strings.Contains(errs.From(err).Text(), want) {
 			t.Errorf("%s: %v does not say %s", requestID, err, want)
 		}
 	}
@@ -153,7 +153,7 @@ func TestACallIsMadeAgainOnce(t *testing.T) {
 	var made atomic.Int32
 	for range 20 {
 		wg.Go(func() {
-			if call, err := c.RepeatLive(&l, "night", "day", false); err == nil && call.Method == "POST" {
+			if call, err := c.Replay(&l, "night", "day", false); err == nil && call.Method == "POST" {
 				made.Add(1)
 			} else if !errs.Is(err, errs.Conflict) || !strings.Contains(errs.From(err).Text(), ", as day.") {
 				t.Error(err)
@@ -164,10 +164,10 @@ func TestACallIsMadeAgainOnce(t *testing.T) {
 	if n := made.Load(); n != 1 {
 		t.Errorf("the call was made %d times", n)
 	}
-	if _, err := c.RepeatLive(&l, "night", "noon", true); err != nil {
+	if _, err := c.Replay(&l, "night", "noon", true); err != nil {
 		t.Error(err)
 	}
-	if _, _, err := c.Repeat(&l, "night"); err != nil {
+	if _, _, err := c.Recorded(&l, "night"); err != nil {
 		t.Errorf("a try changes nothing, but: %v", err)
 	}
 	if got := c.Of(&l, "")[0].RepeatedAs; got != "noon" {
@@ -223,7 +223,7 @@ func TestManyAtOnce(t *testing.T) {
 						t.Errorf("a call is %+v", e)
 					}
 				}
-				if _, _, err := c.Repeat(l, "r"); err != nil && !errs.Is(err, errs.Conflict) && !errs.Is(err, errs.NotFound) {
+				if _, _, err := c.Recorded(l, "r"); err != nil && !errs.Is(err, errs.Conflict) && !errs.Is(err, errs.NotFound) {
 					t.Error(err)
 				}
 				if n%20 == 19 {

@@ -1,4 +1,4 @@
-package server
+package observe_test
 
 import (
 	"strings"
@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/framework/observe/health"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/storage"
@@ -21,58 +22,58 @@ function send() error("no such address") end`,
 		"busy.lua", `function GET() return "free" end`)
 	summary := func(want health.Grade, sentence string) (s health.Summary) {
 		t.Helper()
-		b.until(sentence, func() bool { s = b.Summary(t.Context()); return s.Sentence == sentence })
+		b.until(sentence, func() bool { s = b.Views.Summary(t.Context()); return s.Sentence == sentence })
 		if s.Grade != want {
 			t.Errorf("%q is %s, want %s: %+v", sentence, s.Grade, want, s.Reasons)
 		}
 		return s
 	}
-	summary(health.Well, "No problems found.")
+	summary(health.OK, "No problems found.")
 
 	b.answer("shop")
-	s := summary(health.Bad, "The object shop has errors.")
+	s := summary(health.Critical, "The object shop has errors.")
 	if r := s.Reasons[0]; r.Text() != `1 of 1 calls and jobs of shop failed in the last 15 minutes. "station logs shop --level error" says why.` || r.Object != "shop" || r.Station != "s1" || time.Since(r.Since) > time.Minute {
 		t.Errorf("the reason is %+v", r)
 	}
-	night := b.monitor.Failures(time.Now())["shop"].Calls
-	if r := b.errorReason(night.Last.Add(stats.FailingTime), "shop", 1, &night); r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job of shop failed ") {
+	night := b.Monitor.Failures(time.Now())["shop"].Calls
+	if r := observe.ErrorReason(b.Views, night.Last.Add(stats.FailingTime), "shop", 1, &night); r.Kind != health.ReasonEarlier || r.Grade != health.Warning || !strings.HasPrefix(r.Problem, "A call or job of shop failed ") {
 		t.Errorf("in the morning the reason is %+v", r)
 	}
 	b.must(b.put("shop", `function GET() error("still no price") end`))
 	b.answer("shop")
-	if s = summary(health.Bad, "The object shop has errors."); !strings.HasPrefix(s.Reasons[0].Problem, "1 of 1 calls and jobs of shop ") { // without that of the version before
+	if s = summary(health.Critical, "The object shop has errors."); !strings.HasPrefix(s.Reasons[0].Problem, "1 of 1 calls and jobs of shop ") { // without that of the version before
 		t.Errorf("the reason of the new version is %+v", s.Reasons[0])
 	}
 	b.must(b.put("shop", returns("3")))
-	summary(health.Well, "No problems found.") // though the version before has failed
+	summary(health.OK, "No problems found.") // though the version before has failed
 	b.expect("shop", "3")
 
 	for range 20 {
 		b.answer("news")
 	}
 	fail := func() { // the summary says that it failed
-		_, _ = b.invoke(t.Context(), model.Call{Object: "news", Method: "GET", Query: []model.Field{{Name: "fail", Value: "1"}}, Caller: operator})
+		_, _ = b.Kernel.Invoke(t.Context(), model.Call{Object: "news", Method: "GET", Query: []model.Field{{Name: "fail", Value: "1"}}, Caller: operator})
 	}
 	fail()
 	summary(health.Warning, "The object news has errors.")
 	for range 100 {
 		b.answer("news")
 	}
-	for range badErrors - 2 {
+	for range observe.CriticalErrors - 2 {
 		fail()
 	}
 	summary(health.Warning, "The object news has errors.")
 	fail()
-	summary(health.Bad, "The object news has errors.") // though less than a tenth of its calls
+	summary(health.Critical, "The object news has errors.") // though less than a tenth of its calls
 	b.must(b.put("news", returns("none")))
 
 	b.answer("mail")
-	s = summary(health.Bad, "The object mail has errors and a job of mail has failed permanently.")
+	s = summary(health.Critical, "The object mail has errors and a job of mail has failed permanently.")
 	if p := s.Reasons[1].Text(); !strings.HasPrefix(p, "A job of mail failed permanently, the last one: send: ") || !strings.Contains(p, "no such address") || !strings.Contains(p, `"station jobs retry mail"`) {
 		t.Errorf("the reason is %s", p)
 	}
 	b.restart()
-	summary(health.Bad, "A job of mail has failed permanently.")
+	summary(health.Critical, "A job of mail has failed permanently.")
 	if now, err := b.Kernel.Status("mail"); err != nil || now.Warm {
 		t.Errorf("the summary has woken the object: %+v %v", now, err)
 	}
@@ -84,7 +85,7 @@ function send() error("no such address") end`,
 		t.Errorf("the reason is %s", p)
 	}
 	b.save("news.lua", returns("none"))
-	summary(health.Well, "No problems found.")
+	summary(health.OK, "No problems found.")
 }
 
 // TestSummaryOfWaitingCalls: an object is named whose calls wait for long.
@@ -102,7 +103,7 @@ function GET() return #log.query{} end`)
 	var ended sync.WaitGroup
 	call := func(method string) {
 		ended.Go(func() {
-			_, err := b.invoke(t.Context(), model.Call{Object: "diary", Method: method, Caller: operator, Deadline: time.Now().Add(b.Kernel.Limits.MaxTime)})
+			_, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "diary", Method: method, Caller: operator, Deadline: time.Now().Add(b.Kernel.Limits.MaxTime)})
 			if err != nil {
 				t.Error(err)
 			}
@@ -117,13 +118,13 @@ function GET() return #log.query{} end`)
 	})
 	call("GET")
 	var s health.Summary
-	b.until("the summary says that calls wait", func() bool { s = b.Summary(t.Context()); return s.Grade == health.Warning })
+	b.until("the summary says that calls wait", func() bool { s = b.Views.Summary(t.Context()); return s.Grade == health.Warning })
 	if r := s.Reasons[0]; s.Sentence != "Calls of diary wait for long." || !strings.HasPrefix(r.Problem, "Calls of diary wait for their turn: 1 now, the first for ") {
 		t.Errorf("%s %+v", s.Sentence, r)
 	}
 	close(stored)
 	ended.Wait()
-	if s := b.Summary(t.Context()); s.Grade != health.Well {
+	if s := b.Views.Summary(t.Context()); s.Grade != health.OK {
 		t.Errorf("then %+v", s)
 	}
 }

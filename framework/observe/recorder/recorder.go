@@ -47,8 +47,8 @@ func (c *Calls) Add(to *List, e *kernel.CallEvent) {
 		c.others.add(&to.others, call{EndedCall: ended, size: size})
 		return
 	}
-	k, more := keep(e)
-	c.failed.add(&to.failed, call{EndedCall: ended, kept: k, size: size + more})
+	k, more := record(e)
+	c.failed.add(&to.failed, call{EndedCall: ended, recording: k, size: size + more})
 }
 
 // describe gives a call as it is listed, and the bytes that it takes. Its texts are copies which share one piece of memory:
@@ -124,10 +124,10 @@ func (c *Calls) Of(l *List, requestID string) []model.EndedCall {
 	return list
 }
 
-// Repeat gives a call anew, with the answers that its script got, for whoever tries it. It has its old request id, and
+// Recorded gives a call anew, with the answers that its script got, for whoever tries it. It has its old request id, and
 // no deadline. See find for the choice among calls with the same request id. Errors: errs.NotFound; errs.Conflict
 // if what it needs was not kept.
-func (c *Calls) Repeat(l *List, requestID string) (model.Call, model.Memo, error) {
+func (c *Calls) Recorded(l *List, requestID string) (model.Call, model.Memo, error) {
 	k, err := c.find(l, requestID)
 	if err != nil {
 		return model.Call{}, model.Memo{}, err
@@ -136,9 +136,9 @@ func (c *Calls) Repeat(l *List, requestID string) (model.Call, model.Memo, error
 	return again, k.answers.Clone(), nil
 }
 
-// RepeatLive returns a call as Repeat does, to be made for real with the request id as. Unless the caller insists, it returns
+// Replay returns a call as Repeat does, to be made for real with the request id as. Unless the caller insists, it returns
 // each call once, and refuses a call that already had an effect. Errors: those of Repeat; errs.Conflict.
-func (c *Calls) RepeatLive(l *List, requestID, as string, insists bool) (model.Call, error) {
+func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, error) {
 	c.replaying.Lock()
 	defer c.replaying.Unlock()
 	k, err := c.find(l, requestID)
@@ -147,7 +147,7 @@ func (c *Calls) RepeatLive(l *List, requestID, as string, insists bool) (model.C
 	}
 	was := k.repeated.Load()
 	switch {
-	case insists:
+	case force:
 	case was != nil:
 		all, ended := c.all(l), ""
 		if i := slices.IndexFunc(all, func(c call) bool { return c.RequestID == was.as }); i >= 0 {
@@ -160,16 +160,16 @@ func (c *Calls) RepeatLive(l *List, requestID, as string, insists bool) (model.C
 		return model.Call{}, errs.New(errs.Conflict, "side_effects",
 			"The call %s was not replayed. %s Check what it did, and force the replay if that is safe.", requestID, k.warning)
 	}
-	k.repeated.Store(&repetition{at: time.Now(), as: strings.Clone(as)})
+	k.repeated.Store(&replay{at: time.Now(), as: strings.Clone(as)})
 	again, _ := clone(&k.call)
 	return again, nil
 }
 
 // find returns the replayable call with a request id or call id. If several calls share the request id, it returns the oldest
 // one that has not been replayed for real, or the newest if all have been. Errors: those of Repeat.
-func (c *Calls) find(l *List, requestID string) (*kept, error) {
+func (c *Calls) find(l *List, requestID string) (*recording, error) {
 	err := errs.New(errs.NotFound, "no_such_call", "The object has no call %q among its last ones: the station keeps the last %d that failed and as many others, and fewer if many objects are called.", textutil.Clip(requestID, 64), PerObject)
-	var found *kept
+	var found *recording
 	all := c.all(l)
 	for i := range all {
 		old := &all[i]
@@ -178,8 +178,8 @@ func (c *Calls) find(l *List, requestID string) (*kept, error) {
 		}
 		why := old.lost()
 		switch {
-		case why == "" && (found == nil || old.kept.repeated.Load() == nil):
-			found = old.kept
+		case why == "" && (found == nil || old.recording.repeated.Load() == nil):
+			found = old.recording
 		case why != "" && errs.Is(err, errs.NotFound):
 			err = errs.New(errs.Conflict, "not_replayable", "The call %s cannot be replayed: %s", requestID, why)
 		}

@@ -96,9 +96,9 @@ func TestFirst(t *testing.T) {
 		stats.ByBusy:   {"busy", "broken", "slow", "idle"},
 		stats.BySlow:   {"slow", "busy", "broken", "idle"},
 	} {
-		for most := range 6 {
-			if got := f.First(hour(at(59)), by, most); !slices.Equal(got, want[:min(most, 4)]) {
-				t.Errorf("by %s the first %d are %v, want those of %v", by, most, got, want)
+		for limit := range 6 {
+			if got := f.First(hour(at(59)), by, limit); !slices.Equal(got, want[:min(limit, 4)]) {
+				t.Errorf("by %s the first %d are %v, want those of %v", by, limit, got, want)
 			}
 		}
 		if got := f.Sums(hour(at(59)), want).Sorted(by); !slices.Equal(got, want) {

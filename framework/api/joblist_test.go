@@ -1,4 +1,4 @@
-package server
+package api
 
 import (
 	"context"
@@ -11,28 +11,28 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-type damaged struct{ Store }
+type damagedState struct{ *store }
 
-func (d damaged) State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error) {
+func (d damagedState) State(ctx context.Context, q storage.StateQuery) (storage.StatePage, error) {
 	if q.Object == "a" {
 		return storage.StatePage{}, errs.New(errs.Corrupt, "", "The state cannot be read.")
 	}
-	return d.Store.State(ctx, q)
+	return d.store.State(ctx, q)
 }
 
 // All objects with jobs are listed, page by page, and a damaged one hides no other.
-func TestJobs(t *testing.T) {
+func TestJobsOfAllObjects(t *testing.T) {
 	script := `function POST() schedule.after(3600, "f") end function f() end`
-	b := newBench(t, "a.lua", script, "b.lua", script, "c.lua", script, "d.lua", script)
+	s := open(t, "a.lua", script, "b.lua", script, "c.lua", script, "d.lua", script)
 	for _, object := range []id.Object{"a", "b", "d"} {
-		if _, err := b.invoke(t.Context(), model.Call{Object: object, Method: "POST", Caller: operator}); err != nil {
+		if _, err := s.parts.Kernel.Invoke(t.Context(), model.Call{Object: object, Method: "POST"}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	b.Jobs.Store = damaged{b.Store}
+	s.parts.Jobs.Store = damagedState{s.store}
 	got := ""
 	for q := (storage.ObjectsQuery{Limit: 1}); ; {
-		page, more, err := b.Jobs.Summaries(t.Context(), q)
+		page, more, err := s.parts.Jobs.Summaries(t.Context(), q)
 		if err != nil || len(page) != 1 {
 			t.Fatal(page, err)
 		}

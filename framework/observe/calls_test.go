@@ -1,4 +1,4 @@
-package server
+package observe_test
 
 import (
 	"fmt"
@@ -12,13 +12,13 @@ func TestPathsOfEarlierRoutes(t *testing.T) {
 	const script = `route("GET /%s/{token}", function() error("no") end) route("GET /help", function() return "?" end)`
 	b := newBench(t, "a.lua", fmt.Sprintf(script, "reset"))
 	for _, path := range []string{"/reset/hunter%202", "/help"} { // the first one fails
-		_, _ = b.invoke(t.Context(), model.Call{
+		_, _ = b.Kernel.Invoke(t.Context(), model.Call{
 			Object: "a", Method: "GET", Path: path, Route: path, Caller: operator, Header: []model.Field{{Name: "Referer", Value: "http://a.example" + path}},
 		})
 	}
 	want := func(paths ...string) {
 		t.Helper()
-		calls, err := b.Calls(t.Context(), "a", "")
+		calls, err := b.Views.Calls(t.Context(), "a", "")
 		b.must(err)
 		for i, c := range calls {
 			if c.Path != paths[i] || c.Sent != nil && c.Sent.Header[0].Value != "http://a.example"+c.Path {
@@ -35,7 +35,7 @@ func TestPathsOfEarlierRoutes(t *testing.T) {
 func TestTokenInFirstSegment(t *testing.T) {
 	b := newBench(t, "a.lua", `route("GET /{token}/edit", "form")`)
 	for path, want := range map[string]string{"/sesame/edit": "/…/edit", "/sesame/edit/": "/…", "/": "/"} {
-		got := b.ShowPath(t.Context(), "a", "GET", path)
+		got := b.Views.RedactedPath(t.Context(), "a", "GET", path)
 		if got != want {
 			t.Errorf("%s is shown as %s, want %s", path, got, want)
 		}

@@ -14,7 +14,7 @@ import (
 const (
 	// Minutes is how many are kept, the current one among them.
 	Minutes = 60
-	// Limit is how many bytes a Figures takes at most.
+	// Limit is how many bytes a Collector takes at most.
 	Limit = 32 << 20
 
 	// parts are locked one by one: while somebody reads 100,000 objects, most calls go on.
@@ -27,8 +27,8 @@ const (
 	partSize = Limit/parts - int(unsafe.Sizeof(part{}))
 )
 
-// Figures counts calls. It is safe for concurrent use.
-type Figures struct {
+// Collector counts calls. It is safe for concurrent use.
+type Collector struct {
 	seed  maphash.Seed
 	parts [parts]part // each has some of the objects
 }
@@ -57,8 +57,8 @@ type row struct {
 }
 
 // New returns empty stats.
-func New() *Figures {
-	f := &Figures{seed: maphash.MakeSeed()}
+func New() *Collector {
+	f := &Collector{seed: maphash.MakeSeed()}
 	for i := range f.parts {
 		f.parts[i].failures = map[id.Object]Failures{}
 	}
@@ -66,12 +66,12 @@ func New() *Figures {
 }
 
 // Count counts a call of a version of an object that has ended.
-func (f *Figures) Count(object id.Object, version uint64, failed bool, took time.Duration, ended time.Time) {
+func (f *Collector) Count(object id.Object, version uint64, failed bool, took time.Duration, ended time.Time) {
 	bucket, second := bucketOf(took), ended.Unix()
 	p := f.part(object)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.begin(second / 60)
+	p.startMinute(second / 60)
 	p.total[p.now%Minutes].count(bucket, failed, second)
 	if r := p.row(object, version); r != nil {
 		r.count(bucket, failed, second)
@@ -82,7 +82,7 @@ func (f *Figures) Count(object id.Object, version uint64, failed bool, took time
 }
 
 // Forget drops the calls of an object that is gone. Those of all objects together still have them.
-func (f *Figures) Forget(object id.Object) {
+func (f *Collector) Forget(object id.Object) {
 	p := f.part(object)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,7 +98,7 @@ func (f *Figures) Forget(object id.Object) {
 }
 
 // part gives the part that has an object.
-func (f *Figures) part(object id.Object) *part {
+func (f *Collector) part(object id.Object) *part {
 	return &f.parts[maphash.String(f.seed, string(object))%parts]
 }
 
@@ -110,8 +110,8 @@ func (r *row) count(bucket int, failed bool, second int64) {
 	}
 }
 
-// begin makes a minute the current one, unless it has just ended. If the clock was set back, all begins anew.
-func (p *part) begin(minute int64) {
+// startMinute makes a minute the current one, unless it has just ended. If the clock was set back, all begins anew.
+func (p *part) startMinute(minute int64) {
 	if minute == p.now || minute == p.now-1 {
 		return
 	}
@@ -120,11 +120,11 @@ func (p *part) begin(minute int64) {
 	}
 	p.now = minute
 	p.total[minute%Minutes] = row{minute: minute}
-	p.keep(minute - Minutes + 1)
+	p.dropBefore(minute - Minutes + 1)
 }
 
-// keep drops the minutes of objects before one. It makes a new map, since that of many objects stays large.
-func (p *part) keep(first int64) {
+// dropBefore drops the minutes of objects before one. It makes a new map, since that of many objects stays large.
+func (p *part) dropBefore(first int64) {
 	all := p.objects
 	p.objects, p.first, p.bytes = map[id.Object]*row{}, p.now, 0
 	for object, r := range all {
@@ -155,7 +155,7 @@ func (p *part) row(object id.Object, version uint64) *row {
 		if p.first == p.now {
 			return nil
 		}
-		p.keep(p.full)
+		p.dropBefore(p.full)
 	}
 	before := p.objects[object]
 	if before == nil {

@@ -1,4 +1,4 @@
-package server
+package observe_test
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/framework/server"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
@@ -24,7 +25,7 @@ import (
 
 // bench is a kernel without plugins, whose storage in memory outlives a restart.
 type bench struct {
-	*Host
+	*server.Server
 	t      *testing.T
 	dir    string // of the scripts
 	memory *storagetest.Memory
@@ -71,11 +72,11 @@ func newBench(t *testing.T, files ...string) *bench {
 
 func (b *bench) start() {
 	b.t.Helper()
-	c := Config{Station: "s1", Version: "test", Log: slog.New(slog.NewTextHandler(b.t.Output(), nil))}
+	c := server.Config{Station: "s1", Version: "test", Log: slog.New(slog.NewTextHandler(b.t.Output(), nil))}
 	scripts, err := scriptdir.OpenFolder(b.dir, c.Log)
 	b.must(err)
 	s := store{&storagetest.Queued{Storage: b.memory.Open(b.t, plugin.Config{Station: "s1", DataDir: "d"})}, b}
-	b.Host, err = Open(context.Background(), c, scripts, s, noPlugins{})
+	b.Server, err = server.Open(context.Background(), c, scripts, s, noPlugins{})
 	b.must(err)
 }
 
@@ -115,7 +116,7 @@ func (b *bench) kill(object id.Object) error {
 
 // answer gives what GET of an object answers, or its error's code.
 func (b *bench) answer(object id.Object) string {
-	r, err := b.invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Caller: operator})
+	r, err := b.Kernel.Invoke(b.t.Context(), model.Call{Object: object, Method: "GET", Caller: operator})
 	if err != nil {
 		return errs.From(err).CodeOf()
 	}

@@ -1,4 +1,4 @@
-package server
+package observe_test
 
 import (
 	"bytes"
@@ -11,7 +11,7 @@ import (
 func TestMetrics(t *testing.T) {
 	b := newBench(t, "a.lua", chatty)
 	b.must(b.say("a", "x"))
-	text, err := b.Metrics(t.Context())
+	text, err := b.Views.Metrics(t.Context())
 	b.must(err)
 	problems, err := promlint.New(bytes.NewReader(text)).Lint()
 	if err != nil || len(problems) > 0 || !bytes.Contains(text, []byte("\nstation_objects 1\n")) {

@@ -1,4 +1,4 @@
-package server
+package observe_test
 
 import (
 	"fmt"
@@ -40,7 +40,7 @@ func (b *bench) watch(objects ...id.Object) *watcher {
 // look gives what has changed, in words.
 func (w *watcher) look() string {
 	w.t.Helper()
-	c, err := w.Changes(w.t.Context(), w.ChangesQuery)
+	c, err := w.Views.Changes(w.t.Context(), w.ChangesQuery)
 	w.must(err)
 	w.Cursor = c.Next
 	var all []string
@@ -85,7 +85,7 @@ func (b *bench) call(object id.Object, method string, query ...string) {
 	for i := 0; i < len(query); i += 2 {
 		c.Query = append(c.Query, model.Field{Name: query[i], Value: query[i+1]})
 	}
-	_, err := b.invoke(b.t.Context(), c)
+	_, err := b.Kernel.Invoke(b.t.Context(), c)
 	b.must(err)
 }
 
@@ -119,7 +119,7 @@ func TestChanges(t *testing.T) {
 	b.must(b.say("a", "an err"))
 	w.want("a: an err")
 	w.Cursor = "x"
-	if _, err := b.Changes(t.Context(), w.ChangesQuery); !errs.Is(err, errs.Invalid) {
+	if _, err := b.Views.Changes(t.Context(), w.ChangesQuery); !errs.Is(err, errs.Invalid) {
 		t.Errorf("a cursor that is none gave %v", err)
 	}
 }
@@ -153,9 +153,9 @@ func TestChangesAfterRestart(t *testing.T) {
 	missed := func(what string) {
 		t.Helper()
 		b.must(b.say("b", what))
-		c, err := b.Changes(t.Context(), w.ChangesQuery)
+		c, err := b.Views.Changes(t.Context(), w.ChangesQuery)
 		b.must(err)
-		if early := left.Sub(c.Since); !c.Missed || early < overlap-time.Minute/2 || early > overlap+time.Minute {
+		if early := left.Sub(c.Since); !c.Missed || early < observe.LogOverlap-time.Minute/2 || early > observe.LogOverlap+time.Minute {
 			t.Errorf("%s he gets %+v, and left at %v", what, c, left)
 		}
 		w.Cursor = c.Next
@@ -166,13 +166,12 @@ func TestChangesAfterRestart(t *testing.T) {
 	}
 	b.restart()
 	missed("after a restart")
-	b.changes.Forget()
+	b.Monitor.Changes.Forget()
 	missed("if something is not known")
-	at, err := parseMark(w.Cursor)
+	earlier, err := observe.Backdate(w.Cursor, 3600)
 	b.must(err)
-	at.time -= 3600
 	left = left.Add(-time.Hour)
-	w.Cursor = at.String()
+	w.Cursor = earlier
 	b.restart()
 	missed("after an hour")
 }

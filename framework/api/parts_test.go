@@ -1,0 +1,25 @@
+package api_test
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/dbbasic/station/framework/api"
+	"github.com/dbbasic/station/framework/observe"
+	"github.com/dbbasic/station/framework/server"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+func init() { api.OpenParts = openParts }
+
+func openParts(
+	ctx context.Context, station id.Station, data string, log *slog.Logger, scripts *scriptdir.Folder, store any, plugins observe.Plugins,
+) (api.Parts, func(), error) {
+	c := server.Config{Station: station, Version: "test", Data: data, Log: log}
+	s, err := server.Open(ctx, c, scripts, store.(server.Store), plugins)
+	if err != nil {
+		return api.Parts{}, nil, err
+	}
+	return s.Parts, s.Close, nil
+}

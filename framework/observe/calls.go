@@ -1,0 +1,48 @@
+package observe
+
+import (
+	"context"
+	"slices"
+
+	"github.com/dbbasic/station/framework/internal/redact"
+	"github.com/dbbasic/station/framework/luahost/routes"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Redaction is what the script of an object declares about secrets in its calls.
+type Redaction struct {
+	Names   redact.Names  // masked in addition to the built-in names
+	Routes  *routes.Table // names the path parameters; nil if the script does not load
+	Unknown bool          // the script did not load in time
+}
+
+// Calls returns the recent calls of an object that runs here, redacted and newest first. A requestID that is not empty selects
+// the calls with that request ID or call ID.
+func (v *Views) Calls(ctx context.Context, object id.Object, requestID string) ([]model.EndedCall, error) {
+	calls, err := v.Monitor.RecentCalls(object, requestID)
+	if err != nil {
+		return nil, err
+	}
+	rules, err := v.Sources.Redaction(ctx, object)
+	if err != nil {
+		return nil, err
+	}
+	for i := range calls {
+		c := &calls[i]
+		redactCall(slices.Concat(rules.Names, c.Redact), rules.Routes, c) // the call may have run on an earlier version
+	}
+	return calls, nil
+}
+
+// RedactedPath masks the secrets in an escaped request path within an object.
+func (v *Views) RedactedPath(ctx context.Context, object id.Object, method, path string) string {
+	if path == "/" {
+		return path
+	}
+	rules, err := v.Sources.Redaction(ctx, object)
+	if err != nil || rules.Unknown {
+		return "/" + redact.Mask
+	}
+	return redactPath(rules.Names, rules.Routes, method, path)
+}

@@ -1,0 +1,163 @@
+package observe
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/dbbasic/station/framework/observe/alert"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/observe/stats"
+	"github.com/dbbasic/station/framework/outgoing"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+const (
+	// longWait is how long a call may wait for its object before that is reported.
+	longWait = time.Second
+	// Failures are critical if at least one in criticalShare calls fails, or at least criticalErrors calls do.
+	criticalShare, criticalErrors = 10, 10
+)
+
+// Health returns the readiness checks of this station. It does no I/O.
+func (v *Views) Health() health.Health { return v.Cluster.Health(v.Plugins.Plugins()) }
+
+// Disk returns the free and total space on the disk of the data folder.
+func (v *Views) Disk(ctx context.Context) (health.Disk, error) {
+	return health.MeasureDisk(ctx, v.Data)
+}
+
+// Summary returns the health of all stations of the cluster.
+func (v *Views) Summary(ctx context.Context) health.Summary {
+	s, _ := v.summarize(ctx)
+	return s
+}
+
+// Watch starts to sample the CPU load and, if there are recipients, to send alerts. Call it once, before serving PeerHandlers.
+// stop ends both and waits for them.
+func (v *Views) Watch(ctx context.Context, recipients []string, sending outgoing.Settings) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var tasks sync.WaitGroup
+	tasks.Go(func() { v.Machine.Watch(ctx) })
+	if len(recipients) > 0 && !sending.Off {
+		v.alerts = alert.New(alert.Options{
+			Station:   v.Station,
+			To:        recipients,
+			Outgoing:  sending,
+			File:      filepath.Join(v.Data, "alerts"),
+			Summarize: v.summarize,
+			Log:       v.Log,
+		})
+		tasks.Go(func() { v.alerts.Run(ctx) })
+	}
+	return func() {
+		cancel()
+		tasks.Wait()
+	}
+}
+
+// healthReport is a station's response to a health request.
+type healthReport struct {
+	Reasons []health.Reason `json:"reasons"`
+	Alerts  *alert.Memory   `json:"alerts"` // nil without alerts
+}
+
+func (v *Views) localHealth(ctx context.Context, _ struct{}) healthReport {
+	report := healthReport{Reasons: v.localReasons(ctx)}
+	if v.alerts != nil {
+		memory := v.alerts.Memory()
+		report.Alerts = &memory
+	}
+	return report
+}
+
+// summarize returns the Summary, and the alert state of the other stations that send alerts.
+func (v *Views) summarize(ctx context.Context) (health.Summary, map[id.Station]alert.Memory) {
+	stations := append([]id.Station{v.Station}, v.Cluster.ActivePeers()...)
+	reports := gather(ctx, v, stations, healthPath, struct{}{}, v.localHealth)
+	reasons := v.Cluster.PeerReasons(func(station id.Station) bool {
+		_, ok := reports[station]
+		return ok
+	})
+	memories := map[id.Station]alert.Memory{}
+	for station, t := range reports {
+		reasons = append(reasons, t.Reasons...)
+		if t.Alerts != nil && station != v.Station {
+			memories[station] = *t.Alerts
+		}
+	}
+	return health.Summarize(reasons), memories
+}
+
+// localReasons returns the problems of this station and of the objects that run here. It neither waits for an object nor loads one.
+func (v *Views) localReasons(ctx context.Context) []health.Reason {
+	all := health.Reasons(v.Health())
+	if v.Data != "" {
+		disk, err := v.Disk(ctx)
+		all = append(all, health.DiskReasons(disk, err)...)
+	}
+	all = append(all, health.BusyReasons(v.Machine.Busy(ctx))...)
+	all = append(all, v.callReasons()...)
+	for _, check := range v.Checks {
+		all = append(all, check(ctx)...)
+	}
+	for i := range all {
+		r := &all[i]
+		r.Station = v.Station
+		if r.Kind == health.ReasonCluster && !v.Cluster.HasLeader() { // no job runs, and saving fails
+			r.Grade = health.Critical
+		}
+	}
+	return all
+}
+
+// callReasons reports objects whose calls fail or wait, or whose emails were refused.
+func (v *Views) callReasons() (all []health.Reason) {
+	now := time.Now()
+	for object, f := range v.Monitor.Failures(now) {
+		if f.Calls.Count > 0 {
+			all = append(all, v.errorReason(now, object, f.Version, &f.Calls))
+		}
+		if m := &f.Emails; m.Count > 0 {
+			r := health.EmailReason(object, m.Count, m.First, m.Last, now, f.EmailReason)
+			if now.Sub(m.Last) < stats.FailingTime {
+				r.Grade = health.Critical
+			}
+			all = append(all, r)
+		}
+	}
+	for _, u := range v.Kernel.Backlogs(now.Add(-longWait)) {
+		all = append(all, health.Reason{
+			Kind:   health.ReasonWaiting,
+			Grade:  health.Warning,
+			Object: u.Object,
+			Since:  u.Oldest,
+			Weight: uint64(u.Calls),
+			Problem: fmt.Sprintf("Calls of %s wait for their turn: %d now, the first for %.1f seconds.",
+				u.Object, u.Calls, now.Sub(u.Oldest).Seconds()),
+			Advice: fmt.Sprintf("\"station calls %s\" says which calls take long.", u.Object),
+		})
+	}
+	return all
+}
+
+// errorReason reports how often the newest version of an object failed: in the last minutes, or else in the last day.
+func (v *Views) errorReason(now time.Time, object id.Object, version uint64, e *stats.Streak) health.Reason {
+	if now.Sub(e.Last) >= stats.FailingTime {
+		return health.EarlierReason(object, e.Count, e.First, e.Last, now)
+	}
+	r := health.Reason{Kind: health.ReasonErrors, Grade: health.Critical, Object: object, Since: e.Failing}
+	many := "Calls or jobs"
+	n := v.Monitor.Stats.OfVersion(stats.NewWindow(now.Add(-stats.FailingTime), now), object, version)
+	if n.Errors > 0 { // zero if too many objects were called to keep stats for each
+		many, r.Weight = fmt.Sprintf("%d of %d calls and jobs", n.Errors, n.Calls), n.Errors
+		if n.Errors < criticalErrors && n.Errors*criticalShare < n.Calls {
+			r.Grade = health.Warning
+		}
+	}
+	r.Problem = fmt.Sprintf("%s of %s failed in the last %.0f minutes.", many, object, stats.FailingTime.Minutes())
+	r.Advice = health.ErrorsAdvice(object)
+	return r
+}

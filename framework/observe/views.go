@@ -1,0 +1,119 @@
+// Package observe shows operators what a station does. Monitor records the kernel's events, and Views combines these records
+// with those of other stations into health, stats, metrics, call listings and the change feed.
+package observe
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/dbbasic/station/framework/internal/fanout"
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/alert"
+	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/observe/metrics"
+	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// Options are the dependencies of Views. All fields except Data and Checks are required.
+type Options struct {
+	Station id.Station
+	Version string // of the binary
+	Data    string // the data folder; if empty, free disk space is not checked
+	Log     *slog.Logger
+
+	Monitor *Monitor
+	Kernel  *kernel.Dispatcher
+	Budget  *luahost.Budget
+	Machine *health.Machine
+	Plugins Plugins
+	Sources Sources
+	Cluster Cluster
+
+	// Checks report the health problems of other parts of this station. They must not wait for an object or load one.
+	Checks []func(ctx context.Context) []health.Reason
+}
+
+// Plugins reports on the plugin processes. *pluginhost.Host implements it.
+type Plugins interface {
+	// Plugins returns the results of the last pings: storage first, then the transports in the order of the configuration.
+	Plugins() []pluginhost.Status
+	Reports(ctx context.Context) []pluginhost.Report
+}
+
+// Sources is the part of *sources.Manager that the views use.
+type Sources interface {
+	Count() int
+	CheckInService(object id.Object) error
+	Current(object id.Object) (s model.Source, isModule bool, err error)
+	Redaction(ctx context.Context, object id.Object) (Redaction, error)
+}
+
+// Cluster is the part of membership.Cluster that the views use.
+type Cluster interface {
+	HasLeader() bool
+	Stations() []id.Station
+	ActivePeers() []id.Station
+	Request(ctx context.Context, to id.Station, path string, request, response any) error
+	Home(object id.Object) id.Station
+	Elsewhere(object id.Object) id.Station
+	Health(plugins []pluginhost.Status) health.Health
+	PeerReasons(responded func(id.Station) bool) []health.Reason
+	AddMetrics(p *metrics.Page)
+}
+
+// Views computes the read-only views of a station and its cluster. It is safe for concurrent use.
+type Views struct {
+	Options
+	started time.Time
+	alerts  *alert.Alerts // nil if no alerts are configured
+}
+
+// NewViews returns the views of a station that starts now.
+func NewViews(o Options) *Views { return &Views{Options: o, started: time.Now()} }
+
+// The paths on which stations serve their local share of a view.
+const (
+	topObjectsPath = "/stats/top"
+	sumsPath       = "/stats/sums"
+	queuesPath     = "/queues"
+	healthPath     = "/health/reasons"
+)
+
+// PeerHandlers returns the handlers for the requests that the views of other stations send, by path.
+func (v *Views) PeerHandlers() map[string]fanout.Handler {
+	return map[string]fanout.Handler{
+		topObjectsPath: peerHandler(v.localTopObjects),
+		sumsPath:       peerHandler(v.localSums),
+		queuesPath:     peerHandler(v.localQueues),
+		healthPath:     peerHandler(v.localHealth),
+	}
+}
+
+// localView computes this station's share of a view.
+type localView[Request, Response any] func(context.Context, Request) Response
+
+func peerHandler[Request, Response any](local localView[Request, Response]) fanout.Handler {
+	return fanout.Typed(func(ctx context.Context, _ id.Station, r Request) (Response, error) { return local(ctx, r), nil })
+}
+
+// peerTimeout limits how long a view waits for another station.
+const peerTimeout = time.Second
+
+// gather sends a request to the given stations and omits those that do not respond in time. For this station it calls local.
+func gather[Request, Response any](
+	ctx context.Context, v *Views, stations []id.Station, path string, r Request, local localView[Request, Response],
+) map[id.Station]Response {
+	peers, cancel := context.WithTimeout(ctx, peerTimeout)
+	defer cancel()
+	return fanout.Gather(stations, func(station id.Station) (response Response, ok bool) {
+		if station == v.Station {
+			return local(ctx, r), true
+		}
+		err := v.Cluster.Request(peers, station, path, r, &response)
+		return response, err == nil
+	})
+}

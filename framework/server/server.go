@@ -1,0 +1,169 @@
+// Package server starts the parts of a station in dependency order, and stops them in reverse order. It implements no features.
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"path/filepath"
+
+	"github.com/dbbasic/station/framework/api"
+	"github.com/dbbasic/station/framework/cluster"
+	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/framework/pluginhost/listen"
+	"github.com/dbbasic/station/framework/server/config"
+	"github.com/dbbasic/station/framework/sources/scriptdir"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/plugin"
+)
+
+// Config configures a station. All fields except Cluster, Settings, Alerts, Ready and Syncing are required.
+type Config struct {
+	Station    id.Station
+	Version    string // of the binary
+	Data       string // folder; created if it does not exist
+	Scripts    string // folder; must exist
+	Storage    config.Plugin
+	Transports []config.Plugin // at least one
+
+	Cluster       cluster.Settings // empty for a standalone station, or one that is already a member
+	ClusterPlugin config.Plugin    // runs only on members
+
+	Log      *slog.Logger
+	Settings luahost.Settings // for scripts
+	Alerts   []string         // email addresses and URLs to notify of critical problems
+
+	// Ready is called once the station serves requests. It receives the station's ID, which a cluster may have changed, and the
+	// address of each transport (nil if it does not listen).
+	Ready func(station id.Station, addrs []net.Addr)
+	// Syncing is called repeatedly while the station catches up with its peers.
+	Syncing func(replication.SyncProgress)
+
+	// run sets these for Open.
+	node    *cluster.Node           // nil on a standalone station
+	founder bool                    // this is the first start of the station that founded the cluster
+	url     string                  // of the operator API; empty if other machines cannot reach it
+	stop    context.CancelCauseFunc // ends the current run
+}
+
+// errRestart is the cause that makes Run restart the parts instead of returning.
+var errRestart = errors.New("the station restarts")
+
+// Run runs a station until ctx ends. It returns nil after a clean shutdown.
+func Run(ctx context.Context, c Config) error {
+	data, err := filepath.Abs(c.Data)
+	if err != nil {
+		return fmt.Errorf("data folder: %w", err)
+	}
+	c.Data = data
+	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log) // a wrong folder is told before the station listens
+	if err == nil {
+		err = scripts.Close()
+	}
+	if err != nil {
+		return err
+	}
+	sockets, err := openSockets(ctx, c.Transports)
+	if err != nil {
+		return err
+	}
+	defer closeSockets(sockets) //nolint:errcheck // closed already after an orderly end
+	plugins, err := pluginhost.New(c.Log)
+	if err != nil {
+		return err
+	}
+	defer plugins.Close()
+	for restart := true; restart && err == nil; {
+		restart, err = run(ctx, c, plugins, sockets)
+		if restart {
+			c.Log.Info("the station starts anew, as a member of its cluster")
+		}
+	}
+	if err != nil && ctx.Err() != nil { // told to stop while it was starting
+		c.Log.Info("station was stopped before it was ready", "cause", err)
+		return nil
+	}
+	return err
+}
+
+// run runs a station until ctx ends, or until it must restart because its place in a cluster changed. The sockets stay open
+// during a restart, so that clients wait instead of being refused.
+func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*listen.Socket) (restart bool, err error) {
+	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log)
+	if err != nil {
+		return false, err
+	}
+	defer scripts.Close() //nolint:errcheck // it was only read
+	me, err := loadIdentity(ctx, &c)
+	if err != nil {
+		return false, err
+	}
+	var store pluginhost.Storage
+	storageSpec := pluginhost.Spec{Kind: plugin.Storage, Name: c.Storage.Name, Command: c.Storage.Command}
+	use := store.Use(plugin.Config{Station: c.Station, DataDir: c.Data, Options: c.Storage.Options})
+	storageRun, err := plugins.Supervise(ctx, storageSpec, use)
+	if err != nil {
+		return false, err
+	}
+	defer storageRun.Stop()
+
+	at := addresses(sockets)
+	c.url = httpURL(ctx, c.Transports, at)
+	stopNode := func() {}
+	if me != nil {
+		if stopNode, err = startNode(ctx, &c, me, plugins, &store); err != nil {
+			return false, err
+		}
+	}
+	defer stopNode()
+	ctx, c.stop = context.WithCancelCause(ctx)
+	defer c.stop(nil)
+	defer func() {
+		if err != nil && context.Cause(ctx) == errRestart { //nolint:errorlint // the value itself
+			restart, err = true, nil // the restart interrupted the start
+		}
+	}()
+	s, err := Open(ctx, c, scripts, &store, plugins)
+	if err != nil {
+		return false, err
+	}
+	defer s.Close()
+	stopAlerts := s.Views.Watch(ctx, c.Alerts, s.outgoing.Settings)
+	defer stopAlerts()
+	handlerFor := api.New(ctx, c.Log, c.Station, s.Parts)
+	if me != nil {
+		s.servePeers(ctx, handlerFor(api.Serving{Stations: true}, nil))
+		defer func() { // once the transports have stopped, and while objects still answer other stations
+			s.flush()
+			stopNode()
+		}()
+		go s.reportSync(ctx, c.Syncing)
+	}
+	var running transports
+	defer running.stop()
+	for i, t := range c.Transports {
+		if err := running.start(ctx, plugins, t, sockets[i], &store, c.Station, handlerFor(t.Serving, at[i])); err != nil {
+			return false, err
+		}
+	}
+
+	if c.Ready != nil {
+		c.Ready(c.Station, at)
+	}
+	s.tuner.Run(ctx)
+	<-ctx.Done()
+	if context.Cause(ctx) == errRestart { //nolint:errorlint // the value itself
+		return true, nil
+	}
+	if me != nil && c.node.Err() != nil {
+		return false, c.node.Err()
+	}
+	c.Log.Info("station is stopping")
+	// From here on only the transports have the sockets: once they stop listening,
+	// clients are refused instead of waiting for nobody.
+	return false, closeSockets(sockets)
+}
