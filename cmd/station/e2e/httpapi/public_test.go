@@ -164,7 +164,7 @@ func visit(t *testing.T, c *http.Client, address string) {
 // framework/api holds to what is served.
 func checkOperations(t *testing.T) {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join("..", "..", "HTTP.md"))
+	page, err := os.ReadFile(filepath.Join(stationtest.Root, "HTTP.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
