@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -117,10 +118,10 @@ func (x *exchange) rollbackAlias(object id.Object, c *model.Call) error {
 	for _, f := range slices.Concat(c.Query, c.Form) {
 		values[f.Name] = f.Value
 	}
-	request := rollbackRequest{
-		Version: json.Number(values["version_id"]),
-		Author:  values["author"],
-		Message: values["message"],
+	request := apitypes.RollbackRequest{
+		VersionID: json.Number(values["version_id"]),
+		Author:    values["author"],
+		Message:   values["message"],
 	}
 	if isJSON(c.Type) {
 		if err := jsonFields(c.Body, "rollback", &request); err != nil {
@@ -131,7 +132,7 @@ func (x *exchange) rollbackAlias(object id.Object, c *model.Call) error {
 	defer cancel()
 	response, err := x.rollbackTo(ctx, object, request)
 	if err == nil {
-		x.sendJSON(http.StatusOK, append(fields{"status", "ok"}, response...))
+		x.sendJSON(http.StatusOK, response)
 	}
 	return err
 }

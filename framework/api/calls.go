@@ -5,13 +5,14 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // calls serves GET /api/objects/{id}/calls. There are few, so all are in one answer.
-func (x *exchange) calls(ctx context.Context, object id.Object, p args) (fields, error) {
+func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apitypes.CallList, error) {
 	if errors := p["errors"]; errors != "" && errors != "true" {
 		return nil, errs.New(errs.Invalid, "bad_parameter", `"errors" is true, or left out.`)
 	}
@@ -24,37 +25,32 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (fields,
 	if one && len(list) == 0 {
 		_, _, err = x.Monitor.RecordedCall(object, requestID) // which says that there is none
 	}
-	return fields{"object_id", object, "calls", rows(list, callRow), "count", len(list)}, err
+	return &apitypes.CallList{ObjectID: object, Calls: convertAll(list, toCall), Count: len(list)}, err
 }
 
 // makeCall serves POST /api/objects/{id}/calls. It needs a right of its own, since a repeated call acts as who made it.
-func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (fields, error) {
-	var sent struct {
-		wantedCall
-
-		Repeat string `json:"repeat"`
-		Again  bool   `json:"again"`
-	}
+func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*apitypes.CallResult, error) {
+	var sent apitypes.CallRequest
 	if _, err := x.readExactly("call", &sent); err != nil {
 		return nil, err
 	}
-	if sent.Repeat == "" && sent.Method == "" {
-		return nil, errs.New(errs.Invalid, "bad_body", `"repeat" is missing: the request id of the call. For a new call, send its "method".`)
+	if sent.Replay == "" && sent.Method == "" {
+		return nil, errs.New(errs.Invalid, "bad_body", `"replay" is missing: the request id of the call. For a new call, send its "method".`)
 	}
-	if sent.Repeat == "" {
-		return x.sendCall(ctx, object, &sent.wantedCall)
+	if sent.Replay == "" {
+		return x.sendCall(ctx, object, &sent.ObjectRequest)
 	}
-	c, err := x.Monitor.CallToReplay(object, sent.Repeat, x.id, sent.Again)
+	c, err := x.Monitor.CallToReplay(object, sent.Replay, x.id, sent.Force)
 	if err != nil {
 		return nil, err
 	}
 	c.RequestID = x.id
 	result, err := x.replayCall(ctx, &c)
-	return x.madeRow(ctx, &c, result, err), nil
+	return x.callResult(ctx, &c, result, err), nil
 }
 
 // sendCall makes the call that a client describes.
-func (x *exchange) sendCall(ctx context.Context, object id.Object, w *wantedCall) (fields, error) {
+func (x *exchange) sendCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*apitypes.CallResult, error) {
 	inner, c, err := x.described(ctx, object, w)
 	if err != nil {
 		return nil, err
@@ -66,44 +62,61 @@ func (x *exchange) sendCall(ctx context.Context, object id.Object, w *wantedCall
 	}
 	if err != nil {
 		x.Kernel.DropUploads(&c)
-		return x.madeRow(ctx, &c, model.Result{}, err), nil
+		return x.callResult(ctx, &c, model.Result{}, err), nil
 	}
 	result, err := x.callObject(ctx, &c)
-	return x.madeRow(ctx, &c, result, err), nil
+	return x.callResult(ctx, &c, result, err), nil
 }
 
-func (x *exchange) madeRow(ctx context.Context, c *model.Call, result model.Result, err error) fields {
-	return fields{"object_id", c.Object, "request_id", x.id, "answer", x.answerOf(ctx, c, result, err, nil)}
+func (x *exchange) callResult(ctx context.Context, c *model.Call, result model.Result, err error) *apitypes.CallResult {
+	return &apitypes.CallResult{ObjectID: c.Object, RequestID: x.id, Response: x.renderResponse(ctx, c, result, err, nil)}
 }
 
-func callRow(c *model.EndedCall) fields {
+func toCall(c *model.EndedCall) apitypes.Call {
 	caller := "operator"
 	if c.Visitor {
 		caller = "visitor"
 	} else if c.Caller != "" {
 		caller = "object"
 	}
-	f := fields{
-		"request_id", c.RequestID, "began", c.Began, "method", c.Method, "path", c.Path, "query", some(c.Query), "omitted", some(c.Omitted), "status", c.Status, "code", some(c.Code), "error", some(c.Error),
-		"duration_ms", milliseconds(c.Took, time.Microsecond), "source_version", some(c.Version),
-		"caller", caller, "caller_object_id", some(c.Caller), "repeatable", c.Sent != nil && c.Sent.Lost == "", "repeated_as", some(c.RepeatedAs),
+	call := apitypes.Call{
+		RequestID:      c.RequestID,
+		StartedAt:      apitypes.Time(c.Began),
+		Method:         c.Method,
+		Path:           c.Path,
+		Query:          c.Query,
+		Omitted:        c.Omitted,
+		Status:         c.Status,
+		Code:           c.Code,
+		Error:          c.Error,
+		DurationMS:     milliseconds(c.Took, time.Microsecond),
+		SourceVersion:  c.Version,
+		Caller:         caller,
+		CallerObjectID: c.Caller,
+		Replayable:     c.Sent != nil && c.Sent.Lost == "",
+		ReplayedAs:     c.RepeatedAs,
 	}
 	if c.Sent == nil {
-		return f
+		return call
 	}
-	return append(
-		f, "call_id", c.CallID, "replay_warning", some(c.Sent.Warning),
-		"not_repeatable", some(c.Sent.Lost), "headers", valuesRow(c.Sent.Header),
-		"body_type", some(c.Sent.Type), "body_size", some(c.Sent.Size),
-		"form", valuesRow(c.Sent.Form), "body", some(c.Sent.Body),
-		"uploads", rows(c.Sent.Uploads, func(u *model.Uploaded) fields {
-			return fields{"field", u.Field, "name", u.Name, "type", some(u.Type), "size", u.Size}
+	call.FailedCall = &apitypes.FailedCall{
+		CallID:        c.CallID,
+		ReplayWarning: c.Sent.Warning,
+		ReplayError:   c.Sent.Lost,
+		Headers:       valuesByName(c.Sent.Header),
+		BodyType:      c.Sent.Type,
+		BodySize:      c.Sent.Size,
+		Form:          valuesByName(c.Sent.Form),
+		Body:          c.Sent.Body,
+		Uploads: convertAll(c.Sent.Uploads, func(u *model.Uploaded) apitypes.Upload {
+			return apitypes.Upload{Field: u.Field, Name: u.Name, Type: u.Type, Size: u.Size}
 		}),
-	)
+	}
+	return call
 }
 
-// valuesRow gives the values of each name, as scripts find them in call.form.
-func valuesRow(all []model.Field) any {
+// valuesByName groups fields as scripts see them in call.form. It returns nil if there are none.
+func valuesByName(all []model.Field) map[string][]string {
 	if len(all) == 0 {
 		return nil
 	}

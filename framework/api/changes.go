@@ -2,12 +2,11 @@ package api
 
 import (
 	"context"
-	"encoding/json"
-	"slices"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/observe"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -22,13 +21,13 @@ const (
 
 // changes serves GET /api/changes: what changes on all stations, as Server-Sent Events with the cursor behind each as its id. Nothing is
 // kept for a client that is slow: it learns that it has missed something.
-func (x *exchange) changes(ctx context.Context, _ id.Object, p args) (fields, error) {
+func (x *exchange) changes(ctx context.Context, _ id.Object, p args) error {
 	q, err := x.changesQuery(p)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	var began, told time.Time // the last event, and the last one with the stations
-	return nil, x.stream(ctx, func(ctx context.Context) (func() error, error) {
+	return x.stream(ctx, func(ctx context.Context) (func() error, error) {
 		pause(ctx, changesPause-time.Since(began))
 		began = time.Now()
 		q.Wait = max(changesBeat-time.Since(told), 0)
@@ -36,19 +35,19 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) (fields, er
 		defer cancel()
 		c, err := x.Views.Changes(look, q)
 		return func() error {
-			row := changesRow(&c)
+			event := toChangeEvent(&c)
 			if time.Since(told) >= changesBeat {
 				told = time.Now()
-				all, err := x.beats.last(ctx, x)
+				heartbeat, err := x.beats.last(ctx, x)
 				if err != nil {
 					return err
 				}
-				row = append(row, all...)
+				event.Heartbeat = heartbeat
 				if len(q.Objects) > 0 {
-					row = append(row, "queued", x.Views.Queues(ctx, q.Objects))
+					event.Queued = x.Views.Queues(ctx, q.Objects)
 				}
 			}
-			if err := x.sendChanges(&c, row); err != nil {
+			if err := x.sendChanges(&c, event); err != nil {
 				return err
 			}
 			q.Cursor = c.Next
@@ -59,34 +58,37 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) (fields, er
 
 // beats are what changes all the time. All clients share one, which is up to a second old: where many objects fail it costs much.
 type beats struct {
-	mu   sync.Mutex
-	made time.Time
-	row  fields
+	mu        sync.Mutex
+	made      time.Time
+	heartbeat *apitypes.Heartbeat
 }
 
-func (b *beats) last(ctx context.Context, x *exchange) (fields, error) {
+func (b *beats) last(ctx context.Context, x *exchange) (*apitypes.Heartbeat, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if time.Since(b.made) < time.Second {
-		return b.row, nil
+		return b.heartbeat, nil
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operationTimeout) // others want it, too, if the client leaves
 	defer cancel()
-	row, err := x.beat(ctx)
+	heartbeat, err := x.beat(ctx)
 	if err == nil {
-		b.row, b.made = slices.Clip(row), time.Now()
+		b.heartbeat, b.made = heartbeat, time.Now()
 	}
-	return row, err
+	return heartbeat, err
 }
 
-func (x *exchange) beat(ctx context.Context) (fields, error) {
+func (x *exchange) beat(ctx context.Context) (*apitypes.Heartbeat, error) {
 	stations := x.Cluster.Info(ctx)
-	figures, err := x.figures(ctx, "", args{})
+	stats, err := x.figures(ctx, "", args{})
 	if err != nil {
 		return nil, err
 	}
 	summary, err := x.summary(ctx, "", args{})
-	return fields{"stations", x.stationRows(&stations), "figures", figures, "summary", summary}, err
+	if err != nil {
+		return nil, err
+	}
+	return &apitypes.Heartbeat{Stations: x.toStations(&stations), Stats: stats.Stats, Summary: summary.HealthSummary}, nil
 }
 
 // changesQuery reads the parameters of /api/changes.
@@ -124,45 +126,41 @@ func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 	return q, nil
 }
 
-// changesRow gives what an event says of changes.
-func changesRow(c *observe.Changes) fields {
-	var row fields
-	add := func(name string, list []fields) {
-		if len(list) > 0 {
-			row = append(row, name, list)
-		}
+func toChangeEvent(c *observe.Changes) *apitypes.ChangeEvent {
+	event := &apitypes.ChangeEvent{
+		Reset:   c.Missed,
+		Objects: orNil(convertAll(c.Objects, toObjectChange)),
+		State:   orNil(convertAll(c.State, toKeyChange)),
+		Files:   orNil(convertAll(c.Files, toFileChange)),
+		Logs:    orNil(convertAll(c.Entries, toStoredLogEntry)),
+		Jobs:    orNil(c.Jobs),
 	}
 	if c.Missed {
-		row = fields{"reset", true, "since", c.Since}
+		event.Since = new(apitypes.Time(c.Since))
 	}
-	add("objects", rows(c.Objects, func(o *observe.ChangedObject) fields {
-		if o.Gone {
-			return fields{"object_id", o.Object, "deleted", true}
-		}
-		return append(objectRow(&o.Source), "home", o.Home)
-	}))
-	add("state", rows(c.State, func(k *observe.ChangedKey) fields {
-		var value any
-		if k.Value != nil {
-			value = json.RawMessage(k.Value)
-		}
-		return fields{"object_id", k.Object, "key", k.Key, "value", value, "deleted", some(k.Deleted)}
-	}))
-	add("files", rows(c.Files, func(f *observe.ChangedFile) fields {
-		if f.Deleted {
-			return fields{"object_id", f.Object, "name", f.Name, "deleted", true}
-		}
-		return append(fields{"object_id", f.Object}, fileRow(&f.File)...)
-	}))
-	add("logs", rows(c.Entries, logRow))
-	if len(c.Jobs) > 0 {
-		row = append(row, "jobs", c.Jobs)
+	return event
+}
+
+func toObjectChange(o *observe.ChangedObject) apitypes.ObjectChange {
+	if o.Gone {
+		return apitypes.ObjectChange{ObjectID: o.Object, Deleted: true}
 	}
-	return row
+	return apitypes.ObjectChange{ObjectID: o.Object, Script: new(toScript(&o.Source)), Home: o.Home}
+}
+
+func toKeyChange(k *observe.ChangedKey) apitypes.KeyChange {
+	return apitypes.KeyChange{ObjectID: k.Object, Key: k.Key, Value: k.Value, Deleted: k.Deleted}
+}
+
+func toFileChange(f *observe.ChangedFile) apitypes.FileChange {
+	if f.Deleted {
+		return apitypes.FileChange{ObjectID: f.Object, Name: f.Name, Deleted: true}
+	}
+	return apitypes.FileChange{ObjectID: f.Object, Name: f.Name, FileInfo: new(toFile(&f.File).FileInfo)}
 }
 
 // sendChanges sends an event. Errors: errs.Busy where too much is in memory.
-func (x *exchange) sendChanges(c *observe.Changes, row fields) error {
+func (x *exchange) sendChanges(c *observe.Changes, event *apitypes.ChangeEvent) error {
 	size := int64(0)
 	for i := range c.Entries {
 		size += int64(len(c.Entries[i].Message) + len(c.Entries[i].Fields))
@@ -171,7 +169,7 @@ func (x *exchange) sendChanges(c *observe.Changes, row fields) error {
 		return err
 	}
 	defer x.release()
-	text, err := textOf(row)
+	text, err := encodeJSON(event)
 	if err == nil {
 		x.event("id: %s\ndata: %s\n", c.Next, text)
 	}

@@ -37,11 +37,11 @@ func TestChangesOnTheWire(t *testing.T) {
 		var now struct {
 			Reset    bool
 			Stations []any
-			Figures  struct{ Objects []any }
+			Stats    struct{ Objects []any }
 			Queued   map[string]int
 		}
 		must(t, json.Unmarshal([]byte(first.data), &now))
-		if !now.Reset || len(now.Stations) != 1 || now.Figures.Objects == nil || len(now.Queued) != 1 {
+		if !now.Reset || len(now.Stations) != 1 || now.Stats.Objects == nil || len(now.Queued) != 1 {
 			t.Errorf("the first event is %+v", first)
 		}
 		next := func(want string) {
@@ -77,7 +77,7 @@ func TestClientsShareWhatChangesAllTheTime(t *testing.T) {
 		s := open(t, "a.lua", changeable)
 		calls := func() string {
 			event, _ := s.follow(t, "/api/changes").next()
-			_, after, _ := strings.Cut(event.data, `"figures":`)
+			_, after, _ := strings.Cut(event.data, `"stats":`)
 			return after
 		}
 		first := calls()

@@ -24,14 +24,14 @@ func isConsole(path string) bool {
 }
 
 // console answers with the page, or with one of its files.
-func (x *exchange) console(context.Context, id.Object, args) (fields, error) {
+func (x *exchange) console(context.Context, id.Object, args) error {
 	name, isFile := strings.CutPrefix(x.r.URL.Path, consoleFiles)
 	if !isFile {
 		name = console.Page
 	}
 	f, err := console.Open(name)
 	if err != nil {
-		return nil, errs.New(errs.NotFound, "no_such_path", "The console has no file %q.", clip(name))
+		return errs.New(errs.NotFound, "no_such_path", "The console has no file %q.", clip(name))
 	}
 	header := x.w.Header()
 	for name, value := range console.Headers {
@@ -41,7 +41,7 @@ func (x *exchange) console(context.Context, id.Object, args) (fields, error) {
 	header["Vary"], header["Etag"] = []string{"Accept-Encoding"}, []string{f.ETag}
 	if x.clientHasETag(header["Etag"]) {
 		x.send(http.StatusNotModified, nil)
-		return nil, nil
+		return nil
 	}
 	text := f.Text
 	if accepts(x.r.Header["Accept-Encoding"], "gzip") {
@@ -49,27 +49,27 @@ func (x *exchange) console(context.Context, id.Object, args) (fields, error) {
 		text = f.Packed
 	}
 	x.send(http.StatusOK, text)
-	return nil, nil
+	return nil
 }
 
 // openObject leads from the console to an object's own page, with the operator's rights.
-func (x *exchange) openObject(_ context.Context, _ id.Object, p args) (fields, error) {
+func (x *exchange) openObject(_ context.Context, _ id.Object, p args) error {
 	object, err := id.ParseObject(p["object"])
 	if err != nil {
-		return nil, err
+		return err
 	}
 	x.seeOther(x.linkTo(object))
-	return nil, nil
+	return nil
 }
 
 // home answers "/": browsers go to the console. Whoever does not prefer HTML gets the 404 of any other path.
-func (x *exchange) home(context.Context, id.Object, args) (fields, error) {
+func (x *exchange) home(context.Context, id.Object, args) error {
 	x.w.Header()["Vary"] = []string{"Accept"}
 	if !prefersHTML(x.r.Header["Accept"]) {
-		return nil, x.noSuchPath()
+		return x.noSuchPath()
 	}
 	x.seeOther(consolePath)
-	return nil, nil
+	return nil
 }
 
 // seeOther leads a browser to another address.

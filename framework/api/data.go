@@ -3,13 +3,13 @@ package api
 import (
 	"context"
 	"encoding/base64"
-	"encoding/json"
 	"mime"
 	"net/http"
 	"strconv"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -60,7 +60,7 @@ func textCursor(p args) (string, error) {
 }
 
 // state serves GET /api/objects/{id}/state. Its cursor is the last key or group in base64.
-func (x *exchange) state(ctx context.Context, object id.Object, p args) (fields, error) {
+func (x *exchange) state(ctx context.Context, object id.Object, p args) (*apitypes.StatePage, error) {
 	q := model.StateQuery{Object: object, Prefix: p["prefix"], Reverse: p["order"] == "desc", Delimiter: p["delimiter"]}
 	key, one := p["key"]
 	if one && len(p) > 1 {
@@ -86,30 +86,29 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (fields,
 	case one && (len(page) == 0 || page[0].Key != key):
 		return nil, errs.New(errs.NotFound, "no_such_key", "The object's state has no key %q.", key)
 	}
-	state, groups, next := fields{}, []fields{}, any(nil)
+	response := &apitypes.StatePage{ObjectID: object}
+	if q.Delimiter != "" {
+		response.Groups = []apitypes.KeyGroup{}
+	}
 	for _, row := range page {
 		if row.Count > 0 {
-			groups = append(groups, fields{"prefix", row.Key, "count", row.Count})
+			response.Groups = append(response.Groups, apitypes.KeyGroup{Prefix: row.Key, Count: row.Count})
 		} else {
-			state = append(state, row.Key, json.RawMessage(row.Value))
+			response.State = append(response.State, apitypes.KeyValue{Key: row.Key, Value: row.Value})
 		}
 	}
 	if one {
 		x.setETag(storage.Hash(page[0].Value))
 	}
 	if more && !one {
-		next = cursorOf(page[len(page)-1].Key)
+		response.NextCursor = cursorOf(page[len(page)-1].Key)
 	}
-	answer := fields{"object_id", object, "state", state}
-	if q.Delimiter != "" {
-		answer = append(answer, "groups", groups)
-	}
-	return append(answer, "next_cursor", next), nil
+	return response, nil
 }
 
 // setState serves PUT /api/objects/{id}/state?key=K: the body is the value. Its type is not looked
 // at closely: whoever sends curl -d or a file means JSON here.
-func (x *exchange) setState(ctx context.Context, object id.Object, p args) (fields, error) {
+func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
 	if err := x.changesKey(p); err != nil {
 		return nil, err
 	}
@@ -139,11 +138,11 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (fiel
 		return nil, err
 	}
 	x.setETag(hash)
-	return fields{"message", "The key is set", "object_id", object, "key", p["key"]}, nil
+	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "The key is set"), Key: p["key"]}, nil
 }
 
 // deleteState serves DELETE /api/objects/{id}/state?key=K.
-func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (fields, error) {
+func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
 	if err := x.changesKey(p); err != nil {
 		return nil, err
 	}
@@ -155,7 +154,7 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (f
 		return nil, err
 	}
 	err = x.removeValue(ctx, model.StateChange{Object: object, Key: p["key"], IfMatch: match, RequestID: x.id})
-	return fields{"message", "The key is deleted", "object_id", object, "key", p["key"]}, err
+	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "The key is deleted"), Key: p["key"]}, err
 }
 
 // changesKey checks what the requests that change a key have in common.
@@ -167,10 +166,10 @@ func (x *exchange) changesKey(p args) error {
 }
 
 // file serves GET /api/objects/{id}/files/{name}.
-func (x *exchange) file(ctx context.Context, object id.Object, _ args) (fields, error) {
+func (x *exchange) file(ctx context.Context, object id.Object, _ args) error {
 	f, err := x.statFile(ctx, object, x.r.PathValue("name"))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	header := x.w.Header()
 	if f.Type != "" {
@@ -179,12 +178,12 @@ func (x *exchange) file(ctx context.Context, object id.Object, _ args) (fields, 
 	if !inert(header["Content-Type"]) {
 		header["Content-Security-Policy"] = sandbox
 	}
-	return nil, x.sendFile(object, http.StatusOK, &f)
+	return x.sendFile(object, http.StatusOK, &f)
 }
 
 // putFile serves PUT /api/objects/{id}/files/{name}: the body is the file, and passes to storage as it
 // arrives.
-func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (fields, error) {
+func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileStored, error) {
 	f := model.FileChange{Object: object, Name: x.r.PathValue("name"), RequestID: x.id}
 	var err error
 	if f.Type, err = x.fileType(); err != nil {
@@ -208,7 +207,7 @@ func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (field
 	if isNew {
 		message, x.statusCode = "The file is stored", http.StatusCreated
 	}
-	return append(fields{"message", message, "object_id", object}, fileRow(&stored)...), nil
+	return &apitypes.FileStored{ObjectConfirmation: confirmObject(object, message), File: toFile(&stored)}, nil
 }
 
 // ifAbsent reports whether files or keys are put only where there are none.
@@ -248,11 +247,11 @@ func (x *exchange) fileType() (string, error) {
 }
 
 // deleteFile serves DELETE /api/objects/{id}/files/{name}.
-func (x *exchange) deleteFile(ctx context.Context, object id.Object, _ args) (fields, error) {
+func (x *exchange) deleteFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileDeleted, error) {
 	match, err := x.matchTag("file")
 	if err != nil {
 		return nil, err
 	}
 	err = x.removeFile(ctx, model.FileChange{Object: object, Name: x.r.PathValue("name"), IfMatch: match, RequestID: x.id})
-	return fields{"message", "The file is deleted", "object_id", object, "name", x.r.PathValue("name")}, err
+	return &apitypes.FileDeleted{ObjectConfirmation: confirmObject(object, "The file is deleted"), Name: x.r.PathValue("name")}, err
 }

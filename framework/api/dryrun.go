@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,6 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/errs"
@@ -21,43 +21,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// wanted is what a client wants to try.
-type wanted struct {
-	wantedCall
-
-	Object  string          `json:"object_id"`
-	Repeats string          `json:"repeat"`
-	Job     string          `json:"job"`
-	Draft   json.RawMessage `json:"draft"`
-	Replies []wantedReply   `json:"replies"`
-}
-
-// wantedCall is a request as it would come to an object's website.
-type wantedCall struct {
-	Method  string            `json:"method"`
-	Path    string            `json:"path"`
-	Query   string            `json:"query"`
-	Headers map[string]string `json:"headers"`
-	Body    json.RawMessage   `json:"body"`
-	Bytes   []byte            `json:"body_base64"`
-	Visitor bool              `json:"visitor"`
-}
-
-type wantedReply struct {
-	Status  int               `json:"status"`
-	Headers map[string]string `json:"headers"`
-	Body    json.RawMessage   `json:"body"`
-	Error   string            `json:"error"`
-}
-
 // try serves POST /api/try. The home of the object has what is to be copied.
-func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error) {
-	var w wanted
+func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryRunResult, error) {
+	var w apitypes.DryRunRequest
 	sent, err := x.readExactly("trial", &w)
 	if err != nil {
 		return nil, err
 	}
-	object, err := id.ParseObject(w.Object)
+	object, err := id.ParseObject(string(w.ObjectID))
 	if err != nil {
 		return nil, err
 	}
@@ -68,19 +39,19 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 	if err := x.Cluster.AwaitHome(ctx, object); err != nil {
 		return nil, err
 	}
-	t := sources.DryRun{Call: model.Call{Object: object, RequestID: x.id}, Replay: w.Repeats, Job: w.Job, Replies: make([]sources.Reply, len(w.Replies))}
+	t := sources.DryRun{Call: model.Call{Object: object, RequestID: x.id}, Replay: w.Replay, Job: w.Job, Replies: make([]sources.Reply, len(w.Replies))}
 	if t.Draft, err = draft(object, w.Draft); err != nil {
 		return nil, err
 	}
 	for i, reply := range w.Replies {
-		if t.Replies[i], err = reply.reply(); err != nil {
+		if t.Replies[i], err = parseReply(&reply); err != nil {
 			return nil, err
 		}
 	}
-	if w.Repeats != "" || w.Job != "" {
+	if w.Replay != "" || w.Job != "" {
 		return x.tried(ctx, t)
 	}
-	inner, c, err := x.described(ctx, object, &w.wantedCall)
+	inner, c, err := x.described(ctx, object, &w.ObjectRequest)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +65,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (fields, error)
 		err = inner.readCallBody(&t.Call)
 	}
 	if err != nil { // as the client of the real call would read it
-		return x.triedRow(ctx, &model.Tried{Call: t.Call, Err: err}), nil
+		return x.dryRunResult(ctx, &model.Tried{Call: t.Call, Err: err}), nil
 	}
 	return x.tried(ctx, t)
 }
@@ -114,8 +85,8 @@ func (x *exchange) readExactly(what string, to any) (sent []byte, err error) {
 }
 
 // draft reads a source that is not saved; nil for none.
-func draft(object id.Object, sent json.RawMessage) (*sources.Publication, error) {
-	if len(sent) == 0 || string(sent) == "null" {
+func draft(object id.Object, sent *apitypes.SourceRequest) (*sources.Publication, error) {
+	if sent == nil {
 		return nil, nil
 	}
 	p, err := publication(object, sent)
@@ -123,8 +94,8 @@ func draft(object id.Object, sent json.RawMessage) (*sources.Publication, error)
 }
 
 // described gives the call that a client describes, without its body, and the exchange that it would have come by.
-func (x *exchange) described(ctx context.Context, object id.Object, w *wantedCall) (*exchange, model.Call, error) {
-	r, err := w.request(ctx, x.siteOf(string(object)))
+func (x *exchange) described(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*exchange, model.Call, error) {
+	r, err := buildRequest(ctx, w, x.siteOf(string(object)))
 	if err != nil {
 		return nil, model.Call{}, err
 	}
@@ -161,17 +132,17 @@ func requestOf(ctx context.Context, c *model.Call) *http.Request {
 	return r
 }
 
-// request makes the request that is described.
-func (w *wantedCall) request(ctx context.Context, site string) (*http.Request, error) {
+// buildRequest returns the HTTP request that w describes.
+func buildRequest(ctx context.Context, w *apitypes.ObjectRequest, site string) (*http.Request, error) {
 	body, media, err := bodyOf(w.Body)
 	if err != nil {
 		return nil, err
 	}
-	if w.Bytes != nil && body != nil {
+	if w.BodyBase64 != nil && body != nil {
 		return nil, errs.New(errs.Invalid, "bad_body", `A request has "body" or "body_base64", and not both.`)
 	}
-	if w.Bytes != nil {
-		body = w.Bytes
+	if w.BodyBase64 != nil {
+		body = w.BodyBase64
 	}
 	method := cmp.Or(strings.ToUpper(w.Method), http.MethodGet)
 	if !slices.Contains(methods, method) {
@@ -215,7 +186,7 @@ func bodyOf(sent json.RawMessage) (body []byte, media string, err error) {
 	return []byte(text), "", err
 }
 
-func (w *wantedReply) reply() (sources.Reply, error) {
+func parseReply(w *apitypes.Reply) (sources.Reply, error) {
 	if w.Status != 0 && (w.Status < 100 || w.Status > 599) {
 		return sources.Reply{}, errs.New(errs.Invalid, "bad_body", `The "status" of a reply is from 100 to 599, not %d.`, w.Status)
 	}
@@ -234,71 +205,76 @@ func (w *wantedReply) reply() (sources.Reply, error) {
 }
 
 // tried makes a call that changes nothing, and says what came of it.
-func (x *exchange) tried(ctx context.Context, t sources.DryRun) (fields, error) {
+func (x *exchange) tried(ctx context.Context, t sources.DryRun) (*apitypes.DryRunResult, error) {
 	tried, err := x.Sources.DryRun(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	return x.triedRow(ctx, tried), nil
+	return x.dryRunResult(ctx, tried), nil
 }
 
-func (x *exchange) triedRow(ctx context.Context, tried *model.Tried) fields {
-	f := fields{"object_id", tried.Call.Object, "version", some(tried.Version), "duration_ms", milliseconds(tried.Took, time.Microsecond)}
-	if tried.Asks != nil {
-		f = append(f, "asks", sendingRow(tried.Asks))
-	} else {
-		f = append(f, "answer", x.answerOf(ctx, &tried.Call, tried.Result, tried.Err, tried))
+func (x *exchange) dryRunResult(ctx context.Context, tried *model.Tried) *apitypes.DryRunResult {
+	result := &apitypes.DryRunResult{
+		ObjectID:       tried.Call.Object,
+		Version:        tried.Version,
+		DurationMS:     milliseconds(tried.Took, time.Microsecond),
+		PendingRequest: toOutgoingRequest(tried.Asks),
+		Log: convertAll(tried.Log, func(e *model.TriedEntry) apitypes.LogEntry {
+			entry := toLogEntry(&e.Entry)
+			entry.ObjectID = e.Object
+			return entry
+		}),
+		State: convertAll(tried.State, func(k *model.TriedKey) apitypes.KeyDiff {
+			return apitypes.KeyDiff{ObjectID: k.Object, Key: k.Key, Before: orNil(k.Before), After: orNil(k.After)}
+		}),
+		Files: convertAll(tried.Files, func(f *model.TriedFile) apitypes.FileDiff {
+			return apitypes.FileDiff{ObjectID: f.Object, Name: f.Name, Before: toFileContent(f.Before), After: toFileContent(f.After)}
+		}),
+		Jobs:    convertAll(tried.Jobs, toJobDiff),
+		Omitted: tried.Omitted,
 	}
-	return append(f,
-		"log", rows(tried.Log, func(e *model.TriedEntry) fields {
-			own := fields{"object_id", e.Object, "timestamp", e.Time, "level", e.Level, "message", e.Message}
-			return append(own, own.others(e.Fields)...)
-		}),
-		"state", rows(tried.State, func(k *model.TriedKey) fields {
-			return fields{"object_id", k.Object, "key", k.Key, "before", value(k.Before), "after", value(k.After)}
-		}),
-		"files", rows(tried.Files, func(f *model.TriedFile) fields {
-			return fields{"object_id", f.Object, "name", f.Name, "before", triedFile(f.Before), "after", triedFile(f.After)}
-		}),
-		"jobs", rows(tried.Jobs, func(j *model.TriedJob) fields {
-			row := fields{"object_id", j.Object, "name", j.Name, "does", j.Does, "due", j.Due, "cancelled", some(j.Cancelled), "payload", value(j.Payload), "mail", value(j.Mail)}
-			if j.Sends != nil {
-				row = append(row, "request", sendingRow(j.Sends))
-			}
-			return row
-		}),
-		"omitted", some(tried.Omitted),
-	)
-}
-
-// value gives JSON as it is, and nil for none.
-func value(v json.RawMessage) any {
-	if len(v) == 0 {
-		return nil
+	if tried.Asks == nil {
+		result.Response = new(x.renderResponse(ctx, &tried.Call, tried.Result, tried.Err, tried))
 	}
-	return v
+	return result
 }
 
-func triedFile(f *storage.File) any {
+func toJobDiff(j *model.TriedJob) apitypes.JobDiff {
+	return apitypes.JobDiff{
+		ObjectID:  j.Object,
+		Name:      j.Name,
+		Action:    j.Does,
+		Due:       apitypes.Time(j.Due),
+		Cancelled: j.Cancelled,
+		Payload:   orNil(j.Payload),
+		Mail:      orNil(j.Mail),
+		Request:   toOutgoingRequest(j.Sends),
+	}
+}
+
+func toFileContent(f *storage.File) *apitypes.FileContent {
 	if f == nil {
 		return nil
 	}
-	return fields{"type", some(f.Type), "size", f.Size, "hash", f.Hash}
+	return &apitypes.FileContent{Type: f.Type, Size: f.Size, Hash: f.Hash}
 }
 
-func sendingRow(s *model.Sending) fields {
-	return fields{"method", s.Method, "url", s.URL, "headers", headerRow(s.Header), "body", some(s.Body)}
-}
-
-func headerRow(header []model.Field) (row fields) {
-	for _, f := range header {
-		row = append(row, f.Name, f.Value)
+func toOutgoingRequest(s *model.Sending) *apitypes.OutgoingRequest {
+	if s == nil {
+		return nil
 	}
-	return row
+	headers := make(map[string]string, len(s.Header))
+	for _, f := range s.Header {
+		headers[f.Name] = f.Value
+	}
+	return &apitypes.OutgoingRequest{Method: s.Method, URL: s.URL, Headers: headers, Body: s.Body}
 }
 
-// answerOf gives the answer that the client of a call gets. trial has the files if the call was only tried, and is nil else.
-func (x *exchange) answerOf(ctx context.Context, c *model.Call, r model.Result, err error, trial *model.Tried) fields {
+// renderResponse returns the response that the client of a call would receive. trial supplies the files of a dry run, and is nil
+// for a live call.
+func (x *exchange) renderResponse(
+	ctx context.Context, c *model.Call, r model.Result, err error, trial *model.Tried,
+) apitypes.ObjectResponse {
 	inner := x.inside(c.Object, requestOf(ctx, c), c.Caller)
 	defer inner.release()
 	inner.invoked, inner.dryRun = true, trial
@@ -312,11 +288,16 @@ func (x *exchange) answerOf(ctx context.Context, c *model.Call, r model.Result, 
 		inner.fail(err)
 	}
 	a, _ := inner.w.(*recorder)
-	row := fields{"status", a.status, "headers", a.row(), "body_cut", some(a.cut)}
-	if utf8.Valid(a.body) {
-		return append(row, "body", string(a.body))
+	response := apitypes.ObjectResponse{Status: a.status, Headers: map[string]string{}, BodyTruncated: a.cut}
+	for name, values := range a.header {
+		response.Headers[name] = strings.Join(values, "\n")
 	}
-	return append(row, "body_base64", a.body)
+	if utf8.Valid(a.body) {
+		response.Body = new(string(a.body))
+	} else {
+		response.BodyBase64 = a.body
+	}
+	return response
 }
 
 // recorder is an http.ResponseWriter that keeps what it gets, up to maxAnswer bytes of the body.
@@ -341,11 +322,4 @@ func (a *recorder) Write(b []byte) (int, error) {
 	a.body = append(a.body, b[:room]...)
 	a.cut = a.cut || room < len(b)
 	return len(b), nil
-}
-
-func (a *recorder) row() (row fields) {
-	for _, name := range slices.Sorted(maps.Keys(a.header)) {
-		row = append(row, name, strings.Join(a.header[name], "\n"))
-	}
-	return row
 }

@@ -33,7 +33,7 @@ func TestWrongTries(t *testing.T) {
 		`"query": {"a": 1}`:                  `\"query\" has a JSON object in place of a string.`,
 		`"replies": [{"status": "200"}]`:     `\"replies\" has a JSON string in place of a whole number.`,
 		`"body_base64": 1`:                   `\"body_base64\" has a JSON number in place of a string in base64.`,
-		`"draft": "function GET() end"`:      `it is a JSON string, and must be an object.`,
+		`"draft": "function GET() end"`:      `has a JSON string in place of an object.`,
 		`"replies": [{"status": 9999}]`:      `from 100 to 599, not 9999.`,
 		`"body": "a", "body_base64": "Yg=="`: `not both.`,
 	} {
@@ -115,7 +115,7 @@ func TestReplayIsMasked(t *testing.T) {
 		return request, 200, { Location = "/next?token=" .. request.password }
 	end`
 	draft := func(code string) string {
-		return `{"object_id": "a", "repeat": "night", "draft": {"code": ` + strconv.Quote(code) + `}}`
+		return `{"object_id": "a", "replay": "night", "draft": {"code": ` + strconv.Quote(code) + `}}`
 	}
 	for what, a := range map[string]response{
 		"a draft":           s.do("POST", "/api/try", draft(echo)),
@@ -126,7 +126,7 @@ func TestReplayIsMasked(t *testing.T) {
 		}
 	}
 	s.do("PUT", "/api/objects/a/source", `{"code": `+strconv.Quote(echo)+`}`)
-	a := s.do("POST", "/api/objects/a/calls", `{"repeat": "night"}`)
+	a := s.do("POST", "/api/objects/a/calls", `{"replay": "night"}`)
 	if !strings.Contains(a.body, `\"user\":\"ada\"`) || strings.Contains(a.body, "sesame") || strings.Contains(a.body, "471147") {
 		t.Errorf("the call shows %s", a.body)
 	}

@@ -8,12 +8,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-func fileRow(f *storage.File) fields {
-	return fields{"name", f.Name, "size", f.Size, "type", f.Type, "hash", f.Hash, "time", f.Time}
+func toFile(f *storage.File) apitypes.File {
+	info := apitypes.FileInfo{Size: f.Size, Type: f.Type, Hash: f.Hash, Time: apitypes.Time(f.Time)}
+	return apitypes.File{Name: f.Name, FileInfo: info}
 }
 
 // listed is a file or a group of files: then Name is what they begin with, Size the sum of theirs, and Time that of the newest.
@@ -24,7 +26,7 @@ type listed struct {
 }
 
 // files serves GET /api/objects/{id}/files. Its cursor is the place of the last file or group in base64.
-func (x *exchange) files(ctx context.Context, object id.Object, p args) (fields, error) {
+func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apitypes.FileList, error) {
 	if err := oneOf(p, "order", "name", "newest"); err != nil {
 		return nil, err
 	}
@@ -56,22 +58,22 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (fields,
 	if len(page) > most {
 		page, more = page[:most], true
 	}
-	files, groups, next := []fields{}, []fields{}, any(nil)
+	list := &apitypes.FileList{ObjectID: object, Files: []apitypes.File{}}
+	if delimiter != "" {
+		list.Groups = []apitypes.FileGroup{}
+	}
 	for i := range page {
 		if f := &page[i]; f.count > 0 {
-			groups = append(groups, fields{"prefix", f.Name, "count", f.count, "size", f.Size, "time", f.Time})
+			list.Groups = append(list.Groups, apitypes.FileGroup{Prefix: f.Name, Count: f.count, Size: f.Size, Time: apitypes.Time(f.Time)})
 		} else {
-			files = append(files, fileRow(&f.File))
+			list.Files = append(list.Files, toFile(&f.File))
 		}
 	}
+	list.Count = len(list.Files)
 	if more {
-		next = cursorOf(page[len(page)-1].place)
+		list.NextCursor = cursorOf(page[len(page)-1].place)
 	}
-	answer := fields{"object_id", object, "files", files, "count", len(files)}
-	if delimiter != "" {
-		answer = append(answer, "groups", groups)
-	}
-	return append(answer, "next_cursor", next), nil
+	return list, nil
 }
 
 // groupFiles makes one row of files whose names are the same from a byte on up to the next delimiter. Files come sorted by name.

@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -18,7 +19,7 @@ import (
 
 // putFolder serves PUT /api/objects/{id}/files?prefix=FOLDER/: the body is a tar file, whose files pass to storage as
 // they arrive.
-func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (fields, error) {
+func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*apitypes.FolderStored, error) {
 	if err := x.tarBody(); err != nil {
 		return nil, err
 	}
@@ -44,13 +45,12 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (fie
 	if t.skipped > 0 {
 		message += fmt.Sprintf(", hidden files skipped: %d (such as %q)", t.skipped, t.firstSkipped)
 	}
-	return fields{
-		"message", message,
-		"object_id", object,
-		"prefix", f.Folder,
-		"stored", stored,
-		"deleted", deleted,
-		"skipped", some(t.skipped),
+	return &apitypes.FolderStored{
+		ObjectConfirmation: confirmObject(object, message),
+		Prefix:             f.Folder,
+		Stored:             stored,
+		Deleted:            deleted,
+		Skipped:            t.skipped,
 	}, nil
 }
 

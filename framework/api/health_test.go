@@ -32,7 +32,7 @@ func TestHealthResponses(t *testing.T) {
 	}{
 		{well, "GET", "/api/plugins", 200, `{"status":"ok","plugins":[` + first + `],"count":1}`},
 		{unwell, "GET", "/api/plugins", 200, `{"status":"ok","plugins":[` + first +
-			`,{"kind":"transport","name":"http","version":"v1","healthy":false,"problem":"its process 8 ended","restarts":2,"last_problem":"its process 8 ended","last_problem_time":"2026-01-02T02:04:05.000000Z"}],"count":2}`},
+			`,{"kind":"transport","name":"http","version":"v1","healthy":false,"problem":"its process 8 ended","restarts":2,"last_problem":"its process 8 ended","last_problem_at":"2026-01-02T02:04:05.000000Z"}],"count":2}`},
 		{well, "GET", "/health", 200, fine}, {well, "GET", "/health/ready", 200, fine}, {well, "HEAD", "/health/ready", 200, ""},
 		{unwell, "GET", "/health", 200, strings.Replace(strings.Replace(fine, `"ok":true`, `"ok":false,"problem":"`+problem+`"`, 1), `"ready":true`, `"ready":false`, 1)},
 		{unwell, "GET", "/health/ready", 503, `{"status":"error","error":"The station is not ready. plugins: ` + problem + `","code":"not_ready"}`},
@@ -75,7 +75,7 @@ func TestChangesOfNoCluster(t *testing.T) {
 	s.do("POST", "/api/cluster/recover", "").wantError(t, 409, "no_cluster")
 	s.do("POST", "/api/cluster/move", `{"object_id":"a","to_station":"other"}`).wantError(t, 409, "no_cluster")
 	s.do("POST", "/api/cluster/drain", "").wantError(t, 409, "no_cluster")
-	s.do("GET", "/api/cluster/conflicts", "").want(t, 200, `{"status":"ok","changes":[],"count":0}`)
+	s.do("GET", "/api/cluster/conflicts", "").want(t, 200, `{"status":"ok","conflicts":[],"count":0}`)
 	s.do("GET", "/api/cluster/conflicts/a.b.1-2", "").wantError(t, 404, "no_such_conflict")
 	s.do("POST", "/api/cluster/conflicts/a.b.1-2/apply", "").wantError(t, 404, "no_such_conflict")
 	s.do("DELETE", "/api/cluster/conflicts/a.b.1-2", "").wantError(t, 404, "no_such_conflict")

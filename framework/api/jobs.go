@@ -1,11 +1,11 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -16,7 +16,7 @@ import (
 const jobsPage = 100
 
 // jobs serves GET /api/jobs. Its cursor is the last id.
-func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (fields, error) {
+func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.JobSummaryList, error) {
 	q := storage.ObjectsQuery{}
 	var err error
 	if q.Limit, err = limit(p, jobsPage); err != nil {
@@ -32,72 +32,107 @@ func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (fields, error
 	if more {
 		next = list[len(list)-1].Object
 	}
-	return fields{"objects", rows(list, jobsRow), "count", len(list), "next_cursor", some(next), "no_jobs", some(x.Jobs.NoJobs())}, err
+	return &apitypes.JobSummaryList{
+		Objects:        convertAll(list, toJobSummary),
+		Count:          len(list),
+		NextCursor:     string(next),
+		DisabledReason: x.Jobs.NoJobs(),
+	}, err
 }
 
-func jobsRow(o *scheduler.JobsOf) fields {
-	return fields{"object_id", o.Object, "state", o.State, "next", some(o.Next), "waiting", o.Waiting, "retried", o.Retried, "failed", o.Failed, "error", some(o.Why)}
+func toJobSummary(s *scheduler.JobsOf) apitypes.JobSummary {
+	return apitypes.JobSummary{
+		ObjectID:  s.Object,
+		State:     string(s.State),
+		NextRunAt: apitypes.Time(s.Next),
+		Waiting:   s.Waiting,
+		Retrying:  s.Retried,
+		Failed:    s.Failed,
+		Error:     s.Why,
+	}
 }
 
 // objectJobs serves GET /api/objects/{id}/jobs.
-func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (fields, error) {
+func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobList, error) {
 	l, err := x.Jobs.ObjectJobs(ctx, object)
-	return append(
-		jobsRow(&l.JobsOf), "no_jobs", some(x.Jobs.NoJobs()),
-		"jobs", rows(l.Jobs, func(j *scheduler.ListedJob) fields {
-			var payload any
-			if len(j.Payload) > 0 {
-				payload = j.Payload
-			}
-			return fields{"name", j.Name, "state", j.State, "does", j.Does, "due", j.Due, "failures", j.Failed, "error", some(j.Error), "payload", payload}
-		}), "jobs_cut", some(l.More), "ended", rows(l.Ends, runRow),
-	), err
+	return &apitypes.JobList{
+		JobSummary:     toJobSummary(&l.JobsOf),
+		DisabledReason: x.Jobs.NoJobs(),
+		Jobs:           convertAll(l.Jobs, toJob),
+		JobsTruncated:  l.More,
+		RecentRuns:     convertAll(l.Ends, toJobRun),
+	}, err
 }
 
-func runRow(r *scheduler.JobRun) fields {
+func toJob(j *scheduler.ListedJob) apitypes.Job {
+	return apitypes.Job{
+		Name:     j.Name,
+		State:    string(j.State),
+		Action:   j.Does,
+		Due:      apitypes.Time(j.Due),
+		Failures: j.Failed,
+		Error:    j.Error,
+		Payload:  orNil(j.Payload),
+	}
+}
+
+func toJobRun(r *scheduler.JobRun) apitypes.JobRun {
 	state := "done"
 	if r.Error != "" {
 		state = "error"
 	}
-	return fields{
-		"name", r.Name, "state", state, "does", r.Does, "due", r.Due, "attempt", r.Attempt, "began", r.Began,
-		"duration_seconds", r.Took.Round(time.Microsecond).Seconds(), "error", some(r.Error), "request_id", r.RequestID,
+	return apitypes.JobRun{
+		Name:       r.Name,
+		State:      state,
+		Action:     r.Does,
+		Due:        apitypes.Time(r.Due),
+		Attempt:    r.Attempt,
+		StartedAt:  apitypes.Time(r.Began),
+		DurationMS: milliseconds(r.Took, time.Microsecond),
+		Error:      r.Error,
+		RequestID:  r.RequestID,
 	}
 }
 
 // steerJobs serves POST /api/objects/{id}/jobs.
-func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (fields, error) {
-	var sent struct {
-		Action scheduler.JobAction `json:"action"`
-		Name   string              `json:"name"`
-	}
+func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobResult, error) {
+	var sent apitypes.JobRequest
 	if err := x.order("job", &sent); err != nil {
 		return nil, err
 	}
-	order := scheduler.JobOrder{Object: object, Action: sent.Action, Name: sent.Name, RequestID: x.id}
+	order := scheduler.JobOrder{Object: object, Action: scheduler.JobAction(sent.Action), Name: sent.Name, RequestID: x.id}
+	result := func(message string) *apitypes.JobResult {
+		return &apitypes.JobResult{ObjectConfirmation: confirmObject(object, message)}
+	}
 	switch {
-	case sent.Action == scheduler.ResumeJobs:
+	case order.Action == scheduler.ResumeJobs:
 		resumed, err := x.Jobs.Queue.ResumeJobs(ctx, object, x.id)
-		return fields{"message", map[bool]string{true: "The object runs its jobs from now on", false: "The object runs its jobs already"}[resumed], "object_id", object}, err
-	case sent.Action != scheduler.RunJob && sent.Action != scheduler.RetryJob && sent.Action != scheduler.CancelJob:
+		if !resumed {
+			return result("The object runs its jobs already"), err
+		}
+		return result("The object runs its jobs from now on"), err
+	case order.Action != scheduler.RunJob && order.Action != scheduler.RetryJob && order.Action != scheduler.CancelJob:
 		return nil, errs.New(errs.Invalid, "bad_body", `"action" is run, retry, cancel or resume.`)
-	case sent.Action == scheduler.RetryJob && sent.Name == "":
+	case order.Action == scheduler.RetryJob && sent.Name == "":
 		n, err := x.Jobs.RetryJobs(ctx, object, x.id)
-		return fields{"message", fmt.Sprintf("Jobs that have failed run now: %d", n), "object_id", object}, err
-	case sent.Action == scheduler.CancelJob && sent.Name == "":
+		return result(fmt.Sprintf("Jobs that have failed run now: %d", n)), err
+	case order.Action == scheduler.CancelJob && sent.Name == "":
 		n, err := x.Jobs.Queue.CancelFailedJobs(ctx, object, x.id)
-		return fields{"message", fmt.Sprintf("Permanently failed jobs cancelled: %d", n), "object_id", object}, err
+		return result(fmt.Sprintf("Permanently failed jobs cancelled: %d", n)), err
 	case sent.Name == "":
 		return nil, errs.New(errs.Invalid, "bad_body", `"name" is missing: that of the job.`)
 	}
 	run, err := x.Jobs.ManageJob(ctx, order)
-	answer := fields{"message", "The job is cancelled", "object_id", object}
 	switch {
-	case run != nil:
-		answer[1] = "The job has " + cmp.Or(map[bool]string{true: "failed: " + run.Error}[run.Error != ""], fmt.Sprintf("run, in %v", run.Took.Round(time.Millisecond)))
-		answer = append(answer, "run", runRow(run))
-	case sent.Action != scheduler.CancelJob:
-		answer[1] = "The job runs as soon as its object is free"
+	case run == nil && order.Action == scheduler.CancelJob:
+		return result("The job is cancelled"), err
+	case run == nil:
+		return result("The job runs as soon as its object is free"), err
 	}
-	return answer, err
+	response := result(fmt.Sprintf("The job has run, in %v", run.Took.Round(time.Millisecond)))
+	if run.Error != "" {
+		response.Message = "The job has failed: " + run.Error
+	}
+	response.Run = new(toJobRun(run))
+	return response, err
 }

@@ -6,86 +6,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"reflect"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
 )
-
-// fields are the members of a JSON object: names and values in turn. A nil is left out.
-type fields []any
-
-// timestamp is RFC 3339 in UTC with all six digits of the microseconds.
-const timestamp = "2006-01-02T15:04:05.000000Z"
-
-// writeJSON appends a value. A json.Marshaler would be copied and checked anew by each object around it.
-func writeJSON(b *bytes.Buffer, enc *json.Encoder, value any) error {
-	switch v := value.(type) {
-	case fields:
-		begin := b.Len()
-		for i := 0; i < len(v); i += 2 {
-			if v[i+1] == nil {
-				continue
-			}
-			b.WriteByte(',')
-			if err := writeJSON(b, enc, v[i]); err != nil {
-				return err
-			}
-			b.WriteByte(':')
-			if err := writeJSON(b, enc, v[i+1]); err != nil {
-				return err
-			}
-		}
-		if b.Len() == begin {
-			b.WriteByte('{')
-		}
-		b.Bytes()[begin] = '{'
-		b.WriteByte('}')
-		return nil
-	case []fields:
-		b.WriteByte('[')
-		for i, f := range v {
-			if i > 0 {
-				b.WriteByte(',')
-			}
-			if err := writeJSON(b, enc, f); err != nil {
-				return err
-			}
-		}
-		b.WriteByte(']')
-		return nil
-	case time.Time:
-		value = ""
-		if !v.IsZero() {
-			value = v.UTC().Format(timestamp)
-		}
-	}
-	if err := enc.Encode(value); err != nil {
-		return err
-	}
-	b.Truncate(b.Len() - 1) // the encoder ends each value with a line feed
-	return nil
-}
-
-// others gives the members of a JSON object but for those that f has, in the order of their
-// names: what a script says cannot overwrite what the station knows.
-func (f fields) others(object []byte) (rest fields) {
-	var said map[string]json.RawMessage
-	if len(object) > 0 && json.Unmarshal(object, &said) != nil {
-		return fields{"fields", string(object)} // somebody has edited it
-	}
-	for i := 0; i < len(f); i += 2 {
-		delete(said, f[i].(string)) //nolint:forcetypeassert // a name
-	}
-	for _, name := range slices.Sorted(maps.Keys(said)) {
-		rest = append(rest, name, said[name])
-	}
-	return rest
-}
 
 // noOthers refuses an object with fields that the struct lacks, where something else than what was meant would happen. Errors: errs.Invalid.
 func noOthers(body []byte, to any) error {
@@ -97,34 +26,51 @@ func noOthers(body []byte, to any) error {
 	return nil
 }
 
-// textOf gives a JSON object as a line.
-func textOf(f fields) ([]byte, error) {
-	var b bytes.Buffer
-	enc := json.NewEncoder(&b)
-	enc.SetEscapeHTML(false)
-	if err := writeJSON(&b, enc, f); err != nil {
-		return nil, errs.Wrap(errs.Internal, "api.textOf", err, "")
+// encodeJSON returns v as one line of JSON. It returns errs.Internal if v holds a malformed raw value.
+func encodeJSON(v any) ([]byte, error) {
+	text, err := apitypes.Marshal(v)
+	if err != nil {
+		return nil, errs.Wrap(errs.Internal, "api.encodeJSON", err, "")
 	}
-	b.WriteByte('\n')
-	return b.Bytes(), nil
+	return text, nil
 }
 
-// some gives a value that is not zero, else nil.
-func some[T comparable](value T) any {
-	var zero T
-	if value == zero {
-		return nil
-	}
-	return value
-}
-
-// rows gives each item as JSON.
-func rows[T any](list []T, row func(*T) fields) []fields {
-	all := make([]fields, len(list))
+// convertAll converts each item of a list. The result is never nil, so an empty list is encoded as [].
+func convertAll[From, To any](list []From, convert func(*From) To) []To {
+	all := make([]To, len(list))
 	for i := range list {
-		all[i] = row(&list[i])
+		all[i] = convert(&list[i])
 	}
 	return all
+}
+
+// orEmpty makes sure that a list is encoded as [] rather than null.
+func orEmpty[T any](list []T) []T {
+	if list == nil {
+		return []T{}
+	}
+	return list
+}
+
+// orNil makes sure that an empty list is omitted.
+func orNil[S ~[]T, T any](list S) S {
+	if len(list) == 0 {
+		return nil
+	}
+	return list
+}
+
+// milliseconds returns d in milliseconds, rounded to a multiple of precision.
+func milliseconds(d, precision time.Duration) float64 {
+	return float64(d.Round(precision)) / float64(time.Millisecond)
+}
+
+func confirm(message string) apitypes.Confirmation {
+	return apitypes.Confirmation{Message: message}
+}
+
+func confirmObject(object id.Object, message string) apitypes.ObjectConfirmation {
+	return apitypes.ObjectConfirmation{Confirmation: confirm(message), ObjectID: object}
 }
 
 // jsonFields reads the fields of a struct from a JSON object, by their exact names, where
@@ -150,7 +96,7 @@ func jsonFields(body []byte, what string, to any) error {
 
 func setFields(to reflect.Value, sent map[string]json.RawMessage) error {
 	for f, v := range to.Fields() {
-		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
+		name, _ := apitypes.FieldName(f)
 		var err error
 		if text, ok := sent[name]; f.Anonymous {
 			err = setFields(v, sent)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/internal/rfc3339"
 	"github.com/dbbasic/station/framework/observe/logs"
 	"github.com/dbbasic/station/sdk/errs"
@@ -16,7 +17,7 @@ import (
 )
 
 // logs serves GET /api/objects/{id}/logs, and /api/logs where object is empty.
-func (x *exchange) logs(ctx context.Context, object id.Object, p args) (fields, error) {
+func (x *exchange) logs(ctx context.Context, object id.Object, p args) (*apitypes.LogPage, error) {
 	q, err := logsQuery(object, p, logsParams)
 	if err != nil {
 		return nil, err
@@ -25,19 +26,29 @@ func (x *exchange) logs(ctx context.Context, object id.Object, p args) (fields, 
 	if page.Next == "" || len(page.Entries) == q.Limit {
 		page.Scanned = 0 // it counts where the scan was cut short
 	}
-	return fields{
-		"object_id", some(object), "logs", rows(page.Entries, logRow), "count", len(page.Entries),
-		"next_cursor", some(page.Next), "scanned", some(page.Scanned),
+	return &apitypes.LogPage{
+		ObjectID:   object,
+		Logs:       convertAll(page.Entries, toStoredLogEntry),
+		Count:      len(page.Entries),
+		NextCursor: page.Next,
+		Scanned:    page.Scanned,
 	}, err
 }
 
-// logRow is one entry. The fields that its script gave come last.
-func logRow(e *logs.Entry) fields {
-	own := fields{"entry_id", e.ID.String(), "timestamp", e.Time, "level", e.Level, "message", e.Message}
-	if e.Object != "" {
-		own = append(fields{"object_id", e.Object}, own...)
+// toLogEntry converts an entry without its IDs.
+func toLogEntry(e *storage.Entry) apitypes.LogEntry {
+	return apitypes.LogEntry{
+		Timestamp: apitypes.Time(e.Time),
+		Level:     string(e.Level),
+		Message:   e.Message,
+		Fields:    apitypes.ParseExtra(e.Fields),
 	}
-	return append(own, own.others(e.Fields)...)
+}
+
+func toStoredLogEntry(e *logs.Entry) apitypes.LogEntry {
+	entry := toLogEntry(&e.Entry)
+	entry.ObjectID, entry.EntryID = e.Object, e.ID.String()
+	return entry
 }
 
 // logsPage is how many entries are in memory, unless a client asks for another number.

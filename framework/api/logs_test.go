@@ -52,7 +52,7 @@ func reads(t *testing.T) {
 		"/api/objects/a_b/logs?q=m&level=error":   `{"status":"ok","object_id":"a_b","logs":[` + second + `],"count":1}`,
 		"/api/logs?a=%3C":                         `{"status":"ok","logs":[{"object_id":"a_b",` + second[1:] + `],"count":1}`,
 		"/api/objects/a_b/logs?level=debug":       `{"status":"ok","object_id":"a_b","logs":[],"count":0}`,
-		"/api/objects/c/status":                   `{"status":"ok","object_id":"c","running":false,"queued":0,"warm":true,"ran_twice":0,"home":"here","copies":[]}`,
+		"/api/objects/c/status":                   `{"status":"ok","object_id":"c","running":false,"queued":0,"warm":true,"retries":0,"home":"here","replicas":[]}`,
 	} {
 		got := s.do("GET", target, "")
 		if got.StatusCode != 200 || got.Header.Get("Content-Type") != "application/json" {

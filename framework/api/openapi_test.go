@@ -1,12 +1,28 @@
 package api
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/getkin/kin-openapi/openapi3"
+	"github.com/getkin/kin-openapi/openapi3filter"
+	"github.com/getkin/kin-openapi/routers"
 	"github.com/santhosh-tekuri/jsonschema/v6"
+
+	"github.com/dbbasic/station/framework/cluster/membership"
+	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/pluginhost"
+	"github.com/dbbasic/station/sdk/id"
+	"github.com/dbbasic/station/sdk/plugin"
+	"github.com/dbbasic/station/sdk/storage"
 )
 
 // TestOpenAPI: the document is valid OpenAPI 3.1, and has all operations of the table and all pages of objects.
@@ -25,6 +41,7 @@ func TestOpenAPI(t *testing.T) {
 	if err := schema.Validate(value); err != nil {
 		t.Errorf("%v\n%.2000s", err, a.body)
 	}
+	loadDocument(t, a.body)
 	var document struct {
 		Paths map[string]map[string]json.RawMessage
 	}
@@ -34,10 +51,329 @@ func TestOpenAPI(t *testing.T) {
 		if document.Paths[path][strings.ToLower(method)] == nil {
 			t.Errorf("the document lacks %s", op.pattern)
 		}
+		if hasBody := method == http.MethodPost || method == http.MethodPut; hasBody != (op.body != nil) {
+			t.Errorf("%s: every POST and PUT, and no other operation, must set body", op.pattern)
+		}
 	}
 	for i := range objects {
 		if path := fmt.Sprintf("/objects/o%03d", i); document.Paths[path]["get"] == nil {
 			t.Errorf("the document lacks %s", path)
 		}
 	}
+}
+
+// loadDocument parses an OpenAPI document and validates it with kin-openapi.
+func loadDocument(t *testing.T, text string) *openapi3.T {
+	t.Helper()
+	document, err := openapi3.NewLoader().LoadFromData([]byte(text))
+	must(t, err)
+	must(t, document.Validate(t.Context()))
+	return document
+}
+
+// shop is a script whose calls fill every list that the API returns.
+const shop = `
+local util = require "util"
+object = { description = "A shop", schedules = { { cron = "0 3 1 1 *", run = "later" } } }
+route("GET /fetch", function() return http.fetch{ url = "https://example.com/" }.status end)
+route("GET /bytes", function() return "\255" end)
+route("POST /fail", function() error("broken") end)
+function GET() return embed "page.html" end
+function POST(request)
+  state.incr("order:count")
+  state.set("last", { customer = "ann" })
+  files.put("receipts/1.txt", "paid " .. state.get("order:count"), "text/plain")
+  schedule.after(1000, "later", { n = 1 }, { name = "reminder" })
+  http.send{ url = "https://example.com/", json = {}, delay = 1000 }
+  log.info("ordered", { customer = "ann" })
+end
+function later() end
+function test_passes() log.info("testing", { n = 1 }) end
+function test_fails() error("broken") end`
+
+// TestResponsesMatchOpenAPI validates real requests and responses of every JSON operation against the document.
+func TestResponsesMatchOpenAPI(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := open(t, "shop.lua", shop, "shop/page.html", "<p>", "lib/util.lua", "return {}", "broken.lua", "function (")
+		s.plugins = plugins{{Spec: pluginhost.Spec{Kind: plugin.Storage, Name: "tsv"}, PID: 7, Since: time.Now()}}
+		api := s.Handler.(*listener)
+		api.Cluster = cannedCluster{api.Cluster}
+		c := newSchemaChecker(t, s)
+
+		events := s.follow(t, "/api/changes?object=shop&logs=true")
+		c.checkEvent(events)
+		s.do("POST", "/objects/shop", "").want(t, 204, "")
+		c.checkEvent(events)
+		c.check(200, "PUT /api/objects/new/source", `{"code": "function GET() end", "author": "ann"}`)
+		c.checkEvent(events)
+		upload := formPart(`name="f"; filename="a.txt"`, "text/plain", "a") + formPart(`name="n"`, "", "1") + formEnd
+		s.do("POST", "/fail", upload, "Host: shop.localhost", multiPart).wantError(t, 500, "script_failed")
+		s.do("POST", "/fail", "{}", "Host: shop.localhost", "X-Request-Id: failed").wantError(t, 500, "script_failed")
+
+		const shop = "/api/objects/shop"
+		c.check(200, "GET /api/objects?details=true&sizes=true&limit=2", "")
+		c.check(200, "GET /api/objects?prefix=none", "")
+		c.check(200, "GET "+shop, "")
+		c.check(200, "GET /api/objects/broken", "")
+		c.check(200, "GET "+shop+"/source", "")
+		c.check(200, "GET "+shop+"/versions", "")
+		c.check(200, "GET "+shop+"/versions/1", "")
+		c.check(200, "POST "+shop+"/rollback", `{"version_id": 1}`)
+		c.check(200, "POST "+shop+"/test", "")
+		c.check(200, "POST /api/objects/new/test", `{"code": "function GET() end"}`)
+		c.check(200, "GET "+shop+"/status", "")
+		c.check(200, "GET "+shop+"/logs", "")
+		c.check(200, "GET /api/logs?limit=1", "")
+
+		c.check(200, "PUT "+shop+"/state?key=k", `[1]`)
+		c.check(200, "GET "+shop+"/state?delimiter=:", "")
+		c.check(200, "DELETE "+shop+"/state?key=k", "")
+		c.check(201, "PUT "+shop+"/files/a.json", `{}`)
+		c.check(200, "GET "+shop+"/files?delimiter=/", "")
+		c.check(200, "DELETE "+shop+"/files/a.json", "")
+		archive := s.do("GET", shop+"/export", "").body
+		c.check(200, "PUT "+shop+"/files?prefix=backup/", archive)
+		c.check(200, "PUT /api/objects/copy/import", archive)
+		c.on(open(t)).check(200, "PUT "+shop+"/import", archive)
+		c.on(open(t, "lib/util.lua", "return {1}")).check(200, "PUT "+shop+"/import", archive)
+		c.check(200, "DELETE /api/objects/copy", "")
+
+		c.check(200, "POST /api/try", `{"object_id": "shop", "method": "POST", "body": {"a": 1}}`)
+		c.check(200, "POST /api/try", `{"object_id": "shop", "path": "/fetch"}`)
+		c.check(200, "POST /api/try", `{"object_id": "shop", "path": "/fetch", "replies": [{"status": 201}]}`)
+		c.check(200, "POST /api/try", `{"object_id": "shop", "replay": "failed", "draft": {"code": "function POST() end"}}`)
+		c.check(200, "POST "+shop+"/calls", `{"method": "GET", "path": "/bytes"}`)
+		c.check(200, "POST "+shop+"/calls", `{"replay": "failed", "force": true}`)
+		c.check(200, "GET "+shop+"/calls", "")
+		c.check(200, "GET "+shop+"/jobs", "")
+		c.check(200, "POST "+shop+"/jobs", `{"action": "run", "name": "reminder"}`)
+		c.check(200, "GET "+shop+"/jobs", "")
+		c.check(200, "GET /api/jobs", "")
+
+		c.check(200, "GET /api/stats?sizes=true", "")
+		c.check(200, "GET /api/plugins", "")
+		c.check(200, "GET /api/openapi.json", "")
+		c.check(200, "GET /health", "")
+		c.check(200, "GET /health/ready", "")
+		c.check(200, "GET /health/summary", "")
+		time.Sleep(changesBeat)
+		c.checkEvent(s.follow(t, "/api/changes"))
+
+		c.check(200, "GET /api/cluster/info", "")
+		c.check(200, "GET /api/cluster/stations", "")
+		c.check(200, "POST /api/cluster/init", `{"cluster_listen": "127.0.0.1:0"}`)
+		c.check(200, "GET /api/cluster/token", "")
+		c.check(200, "POST /api/cluster/remove", `{"station_id": "there"}`)
+		c.check(200, "POST /api/cluster/recover", "")
+		c.check(200, "POST /api/cluster/move", `{"object_id": "shop", "to_station": "there"}`)
+		c.check(200, "POST /api/cluster/drain", `{"undo": true}`)
+		c.check(200, "GET /api/cluster/conflicts", "")
+		c.check(200, "GET /api/cluster/conflicts/c", "")
+		c.check(200, "POST /api/cluster/conflicts/c/apply", "")
+		c.check(200, "DELETE /api/cluster/conflicts/c", "")
+
+		c.check(400, "GET "+shop+"/state?order=sideways", "")
+		c.check(404, "GET /api/objects/none", "")
+		c.check(422, "PUT "+shop+"/source", `{"code": "error('broken')"}`)
+		c.checkCoverage()
+	})
+}
+
+// The validator must reject what the schemas forbid, or TestResponsesMatchOpenAPI would prove nothing.
+func TestSchemasAreStrict(t *testing.T) {
+	c := newSchemaChecker(t, open(t))
+	const object = `"object_id":"a","path":"a.lua","file":"a.lua","version":1`
+	for body, valid := range map[string]bool{
+		`{"status":"ok","count":1,"objects":[{` + object + `}]}`:                    true,
+		`{"status":"ok","count":1,"objects":[{` + object + `,"other":1}]}`:          false,
+		`{"status":"ok","count":1,"objects":[{` + object + `,"changed_at":"now"}]}`: false,
+		`{"status":"ok","count":0,"objects":[],"other":1}`:                          false,
+		`{"status":"ok","count":0,"objects":null}`:                                  false,
+		`{"status":"ok","count":"0","objects":[]}`:                                  false,
+		`{"status":"ok","objects":[]}`:                                              false,
+	} {
+		input, _ := c.newRequest("GET", "/api/objects", "")
+		if err := c.validateResponse(input, 200, body); (err == nil) != valid {
+			t.Errorf("%s: got the error %v, want valid = %v", body, err, valid)
+		}
+	}
+}
+
+// schemaChecker validates the exchanges with a station against its OpenAPI document, and records what they cover.
+type schemaChecker struct {
+	t         *testing.T
+	station   *station
+	document  *openapi3.T
+	exercised map[string]bool           // patterns of the operations that succeeded
+	filled    map[*openapi3.Schema]bool // schemas of the arrays that had an item
+}
+
+func newSchemaChecker(t *testing.T, s *station) *schemaChecker {
+	return &schemaChecker{
+		t:         t,
+		station:   s,
+		document:  loadDocument(t, s.do("GET", "/api/openapi.json", "").body),
+		exercised: map[string]bool{},
+		filled:    map[*openapi3.Schema]bool{},
+	}
+}
+
+// on returns a checker for another station that shares the coverage of c.
+func (c schemaChecker) on(s *station) *schemaChecker {
+	c.station = s
+	return &c
+}
+
+// newRequest returns the validator's input for a request, and the operation that serves it.
+func (c *schemaChecker) newRequest(method, target, body string) (*openapi3filter.RequestValidationInput, *operation) {
+	r := httptest.NewRequest(method, "http://localhost"+target, strings.NewReader(body))
+	found, values := newRouter().find(r.URL.Path)
+	item := c.document.Paths.Value(found.path)
+	input := &openapi3filter.RequestValidationInput{
+		Request:    r,
+		PathParams: map[string]string{},
+		Route:      &routers.Route{Spec: c.document, Path: found.path, PathItem: item, Method: method, Operation: item.GetOperation(method)},
+	}
+	for _, v := range values {
+		input.PathParams[v.Name] = v.Value
+	}
+	return input, found.ops[method]
+}
+
+// check sends a request, given as "METHOD TARGET", and validates it and its response.
+func (c *schemaChecker) check(status int, request, body string) {
+	c.t.Helper()
+	method, target, _ := strings.Cut(request, " ")
+	input, op := c.newRequest(method, target, body)
+	mediaType := "application/json"
+	if op.body == archiveBody {
+		mediaType = tarType
+	}
+	input.Request.Header.Set("Content-Type", mediaType)
+	input.Options = &openapi3filter.Options{ExcludeRequestBody: op.body == archiveBody}
+	if err := openapi3filter.ValidateRequest(c.t.Context(), input); err != nil {
+		c.t.Errorf("%s: %v", request, err)
+	}
+	got := c.station.do(method, target, body, "Content-Type: "+mediaType)
+	if got.StatusCode != status || got.Header.Get("Content-Type") != "application/json" {
+		c.t.Errorf("%s: got %d %.500s, want JSON with the status %d", request, got.StatusCode, got.body, status)
+		return
+	}
+	if err := c.validateResponse(input, status, got.body); err != nil {
+		c.t.Errorf("%s: %v", request, err)
+	}
+	if status >= http.StatusBadRequest {
+		return
+	}
+	c.exercised[op.pattern] = true
+	described := input.Route.Operation
+	c.recordLists(described.Responses.Status(status).Value.Content.Get("application/json").Schema.Value, c.decode(got.body))
+	if body != "" && op.body.schema != nil {
+		c.recordLists(described.RequestBody.Value.Content.Get("application/json").Schema.Value, c.decode(body))
+	}
+}
+
+func (c *schemaChecker) validateResponse(input *openapi3filter.RequestValidationInput, status int, body string) error {
+	return openapi3filter.ValidateResponse(c.t.Context(), &openapi3filter.ResponseValidationInput{
+		RequestValidationInput: input,
+		Status:                 status,
+		Header:                 http.Header{"Content-Type": {"application/json"}},
+		Body:                   io.NopCloser(strings.NewReader(body)),
+		Options:                &openapi3filter.Options{IncludeResponseStatus: true},
+	})
+}
+
+// checkEvent validates the next event of a stream of changes.
+func (c *schemaChecker) checkEvent(events *streaming) {
+	c.t.Helper()
+	event, _ := events.next()
+	schema, value := c.document.Components.Schemas["ChangeEvent"].Value, c.decode(event.data)
+	if err := schema.VisitJSON(value, openapi3.EnableJSONSchema2020()); err != nil {
+		c.t.Errorf("the event %s: %v", event.data, err)
+	}
+	c.exercised["GET /api/changes"] = true
+	c.recordLists(schema, value)
+}
+
+func (c *schemaChecker) decode(text string) (value any) {
+	c.t.Helper()
+	must(c.t, json.Unmarshal([]byte(text), &value))
+	return value
+}
+
+// recordLists records which arrays of a schema have items in value.
+func (c *schemaChecker) recordLists(schema *openapi3.Schema, value any) {
+	switch value := value.(type) {
+	case map[string]any:
+		for name, member := range value {
+			if property := schema.Properties[name]; property != nil {
+				c.recordLists(property.Value, member)
+			}
+		}
+	case []any:
+		for _, item := range value {
+			if schema.Items != nil {
+				c.filled[schema] = true
+				c.recordLists(schema.Items.Value, item)
+			}
+		}
+	}
+}
+
+// checkCoverage fails if an operation with a schema was not exercised, or if a list was always empty.
+func (c *schemaChecker) checkCoverage() {
+	c.t.Helper()
+	for _, op := range operations {
+		if op.serve.response.schema != nil && !c.exercised[op.pattern] {
+			c.t.Errorf("%s was not exercised: add a request for it to this test", op.pattern)
+		}
+	}
+	for typeName, schema := range c.document.Components.Schemas {
+		for name, property := range schema.Value.Properties {
+			needsPeer := name == "unreachable" // the cluster's end-to-end tests check this list of station IDs
+			if property.Value.Items != nil && !c.filled[property.Value] && !needsPeer {
+				c.t.Errorf("the list %s.%s was always empty, so its items were not validated", typeName, name)
+			}
+		}
+	}
+}
+
+// cannedCluster lets the cluster operations succeed on a standalone station.
+type cannedCluster struct{ membership.Cluster }
+
+var cannedConflict = replication.Conflict{ID: "c", Object: "shop", From: "there"}
+
+func (cannedCluster) Bootstrap(context.Context, string, string) error { return nil }
+func (cannedCluster) Token() (string, error)                          { return "secret", nil }
+func (cannedCluster) Remove(context.Context, id.Station) error        { return nil }
+func (cannedCluster) Recover() error                                  { return nil }
+func (cannedCluster) Drain(context.Context, id.Station, bool) error   { return nil }
+
+func (cannedCluster) Move(context.Context, membership.Move) (membership.Moved, error) {
+	return membership.Moved{From: "here", Took: time.Second}, nil
+}
+
+func (cannedCluster) Placement(context.Context, id.Object) membership.Placement {
+	replicas := []membership.Replica{{Station: "there", Known: true}, {Station: "down"}}
+	return membership.Placement{Station: "here", Since: time.Now(), Replicas: replicas}
+}
+
+func (cannedCluster) Conflicts(context.Context) []replication.Conflict {
+	return []replication.Conflict{cannedConflict}
+}
+
+func (cannedCluster) Conflict(context.Context, string) (replication.ConflictChanges, error) {
+	return replication.ConflictChanges{
+		Conflict: cannedConflict,
+		State:    []storage.StateChange{{Key: "set", Value: []byte("1")}, {Key: "deleted", Deleted: true}},
+		Files:    []storage.FileChange{{File: storage.File{Name: "set"}}, {File: storage.File{Name: "deleted", Deleted: true}}},
+	}, nil
+}
+
+func (cannedCluster) ApplyConflict(context.Context, string) (replication.Conflict, error) {
+	return cannedConflict, nil
+}
+
+func (cannedCluster) DiscardConflict(context.Context, string) (replication.Conflict, error) {
+	return cannedConflict, nil
 }

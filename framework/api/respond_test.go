@@ -160,12 +160,13 @@ func TestStatus(t *testing.T) {
 // TestPanic: a fault of the station costs one request, and its client learns nothing of it.
 func TestPanic(t *testing.T) {
 	s := open(t, "a.lua", echo)
-	s.Handler.(*listener).routes.byPattern("/api/objects").ops["GET"] = &operation{needs: read, params: "late", serve: func(x *exchange, _ context.Context, _ id.Object, p args) (fields, error) {
+	serve := func(x *exchange, _ context.Context, _ id.Object, p args) error {
 		if _, late := p["late"]; late {
-			x.sendJSON(200, fields{"half", "one"})
+			x.sendJSON(200, jsonObject{"half": "one"})
 		}
 		panic("secret")
-	}}
+	}
+	s.Handler.(*listener).routes.byPattern("/api/objects").ops["GET"] = &operation{needs: read, params: "late", serve: writes(serve, noBody)}
 	got := s.do("GET", "/api/objects", "")
 	got.wantError(t, 500, "internal")
 	if strings.Contains(got.body, "secret") || strings.Contains(got.body, "goroutine") {

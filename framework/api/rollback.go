@@ -2,23 +2,16 @@ package api
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/sources"
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// rollbackRequest is the body of a rollback.
-type rollbackRequest struct {
-	Version json.Number `json:"version_id"` // a number or a string of digits
-	Author  string      `json:"author"`
-	Message string      `json:"message"`
-}
-
 // rollback serves POST /api/objects/{id}/rollback.
-func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (fields, error) {
-	var request rollbackRequest
+func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (*apitypes.RolledBack, error) {
+	var request apitypes.RollbackRequest
 	if err := x.order("rollback", &request); err != nil {
 		return nil, err
 	}
@@ -26,11 +19,11 @@ func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (fiel
 }
 
 // rollbackTo saves the source of an earlier version as a new version.
-func (x *exchange) rollbackTo(ctx context.Context, object id.Object, request rollbackRequest) (fields, error) {
+func (x *exchange) rollbackTo(ctx context.Context, object id.Object, request apitypes.RollbackRequest) (*apitypes.RolledBack, error) {
 	if err := x.unconditional("If-None-Match"); err != nil {
 		return nil, err
 	}
-	version, err := versionNumber(request.Version.String())
+	version, err := versionNumber(request.VersionID.String())
 	if err != nil {
 		return nil, err
 	}
@@ -44,10 +37,10 @@ func (x *exchange) rollbackTo(ctx context.Context, object id.Object, request rol
 		return nil, err
 	}
 	x.setETag(done.Hash)
-	return fields{
-		"message", fmt.Sprintf("Rolled back to version %d", version),
-		"version_id", version,
-		"new_version_id", done.Version,
-		"object_id", object,
+	return &apitypes.RolledBack{
+		Confirmation: confirm(fmt.Sprintf("Rolled back to version %d", version)),
+		VersionID:    version,
+		NewVersionID: done.Version,
+		ObjectID:     object,
 	}, nil
 }

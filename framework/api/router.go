@@ -263,13 +263,13 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 			return err
 		}
 	}
-	answer, err := op.serve(x, ctx, object, a)
+	response, err := op.serve.run(x, ctx, object, a)
 	switch {
-	case err != nil || answer == nil:
+	case err != nil || response == nil:
 	case x.clientHasETag(x.w.Header()["Etag"]):
 		x.send(http.StatusNotModified, nil)
 	default:
-		x.sendJSON(cmp.Or(x.statusCode, http.StatusOK), append(fields{"status", "ok"}, answer...))
+		x.sendJSON(cmp.Or(x.statusCode, http.StatusOK), response)
 	}
 	return err
 }

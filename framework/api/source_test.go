@@ -181,7 +181,7 @@ func TestDiff(t *testing.T) {
 
 // TestMetadata: the fields of the script come first, and none that the station speaks for.
 func TestMetadata(t *testing.T) {
-	s := open(t, "a.lua", `object = { author = "<me>", hash = "0", trouble = "none", version = "1.0", log_count = 5 } function GET() end`, "b.lua", "function POST() end", "broken.lua", "x(")
+	s := open(t, "a.lua", `object = { author = "<me>", hash = "0", source_error = "none", version = "1.0", log_count = 5 } function GET() end`, "b.lua", "function POST() end", "broken.lua", "x(")
 	hash := func(object string) string {
 		return strings.Trim(s.do("GET", "/api/objects/"+object+"/source", "").Header.Get("ETag"), `"`)
 	}
@@ -189,7 +189,7 @@ func TestMetadata(t *testing.T) {
 		`"source_path":"a.lua","source_version":1,"hash":"`+hash("a")+`","log_count":0,"version_count":1,"state_keys":[]}}`)
 	s.do("GET", "/api/objects/b", "").want(t, 200, `{"status":"ok","metadata":{"methods":["POST","OPTIONS"],"object_id":"b",`+
 		`"source_path":"b.lua","source_version":1,"hash":"`+hash("b")+`","log_count":0,"version_count":1,"state_keys":[]}}`)
-	if got := s.do("GET", "/api/objects/broken", "").body; !strings.Contains(got, `"methods":[],`) || !strings.Contains(got, `"trouble":{"kind":"refused","timestamp":"2`) || !strings.Contains(got, `"serving_version":0}`) {
+	if got := s.do("GET", "/api/objects/broken", "").body; !strings.Contains(got, `"methods":[],`) || !strings.Contains(got, `"source_error":{"kind":"refused","timestamp":"2`) || !strings.Contains(got, `"serving_version":0}`) {
 		t.Errorf("of a script that does not load: %s", got)
 	}
 }

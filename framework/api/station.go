@@ -3,35 +3,44 @@ package api
 import (
 	"context"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/observe/health"
+	"github.com/dbbasic/station/framework/pluginhost"
 	"github.com/dbbasic/station/sdk/id"
 )
 
 // plugins serves GET /api/plugins.
-func (x *exchange) plugins(context.Context, id.Object, args) (fields, error) {
+func (x *exchange) plugins(context.Context, id.Object, args) (*apitypes.PluginList, error) {
 	list := x.Plugins.Plugins()
-	all := make([]fields, len(list))
-	for i := range list {
-		p := &list[i]
-		all[i] = fields{
-			"kind", p.Spec.Kind, "name", p.Spec.Name, "version", p.Info.Version, "healthy", p.Healthy(), "pid", some(p.PID), "up_since", some(p.Since),
-			"problem", some(p.Problem), "restarts", p.Restarts, "last_problem", some(p.LastProblem), "last_problem_time", some(p.LastSeen),
-		}
+	return &apitypes.PluginList{Plugins: convertAll(list, toPlugin), Count: len(list)}, nil
+}
+
+func toPlugin(p *pluginhost.Status) apitypes.Plugin {
+	return apitypes.Plugin{
+		Kind:          string(p.Spec.Kind),
+		Name:          p.Spec.Name,
+		Version:       p.Info.Version,
+		Healthy:       p.Healthy(),
+		PID:           p.PID,
+		UpSince:       apitypes.Time(p.Since),
+		Problem:       p.Problem,
+		Restarts:      p.Restarts,
+		LastProblem:   p.LastProblem,
+		LastProblemAt: apitypes.Time(p.LastSeen),
 	}
-	return fields{"plugins", all, "count", len(all)}, nil
 }
 
 // metrics answers /metrics, in the text format of Prometheus.
-func (x *exchange) metrics(ctx context.Context, _ id.Object, _ args) (fields, error) {
+func (x *exchange) metrics(ctx context.Context, _ id.Object, _ args) error {
 	text, err := x.Views.Metrics(ctx)
 	if err == nil {
 		x.sendText("text/plain; version=0.0.4; charset=utf-8", text)
 	}
-	return nil, err
+	return err
 }
 
 // ready answers as health does, but with 503 where something is missing.
-func (x *exchange) ready(ctx context.Context, object id.Object, p args) (fields, error) {
+func (x *exchange) ready(ctx context.Context, object id.Object, p args) (*apitypes.Health, error) {
 	if err := x.checks().Ready(); err != nil {
 		return nil, err
 	}
@@ -39,20 +48,36 @@ func (x *exchange) ready(ctx context.Context, object id.Object, p args) (fields,
 }
 
 // health answers with 200 as long as the kernel answers, whatever is missing.
-func (x *exchange) health(context.Context, id.Object, args) (fields, error) {
+func (x *exchange) health(context.Context, id.Object, args) (*apitypes.Health, error) {
 	h := x.checks()
-	return fields{"station_id", x.station, "ready", h.Ready() == nil, "checks", rows(h.Checks, func(c *health.Check) fields {
-		return fields{"name", c.Name, "ok", c.Problem == "", "problem", some(c.Problem)}
-	})}, nil
+	checks := convertAll(h.Checks, func(c *health.Check) apitypes.HealthCheck {
+		return apitypes.HealthCheck{Name: c.Name, OK: c.Problem == "", Problem: c.Problem}
+	})
+	return &apitypes.Health{StationID: x.station, Ready: h.Ready() == nil, Checks: checks}, nil
 }
 
 // summary answers /health/summary, for the whole cluster.
-func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (fields, error) {
+func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (*apitypes.HealthSummaryResponse, error) {
 	s := x.Views.Summary(ctx)
-	return fields{"state", s.Grade, "sentence", s.Sentence, "reasons", rows(s.Reasons, func(r *health.Reason) fields {
-		return fields{"kind", r.Kind, "state", r.Grade, "object_id", some(r.Object), "station_id", r.Station,
-			"problem", r.Problem, "advice", some(r.Advice), "since", some(r.Since)}
-	}), "others", s.Others}, nil
+	summary := apitypes.HealthSummary{
+		State:    string(s.Grade),
+		Message:  s.Sentence,
+		Problems: convertAll(s.Reasons, toProblem),
+		Omitted:  s.Others,
+	}
+	return &apitypes.HealthSummaryResponse{HealthSummary: summary}, nil
+}
+
+func toProblem(p *health.Reason) apitypes.Problem {
+	return apitypes.Problem{
+		Kind:      string(p.Kind),
+		State:     string(p.Grade),
+		ObjectID:  p.Object,
+		StationID: p.Station,
+		Message:   p.Problem,
+		Advice:    p.Advice,
+		Since:     apitypes.Time(p.Since),
+	}
 }
 
 // checks says how the station is. Load balancers learn which check fails; the reason may quote

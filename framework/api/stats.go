@@ -5,6 +5,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -13,7 +14,7 @@ import (
 const figuresPage = 100
 
 // figures serves GET /api/stats.
-func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (fields, error) {
+func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
 	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors)}
 	var err error
 	if q.Limit, err = limit(p, figuresPage); err != nil {
@@ -35,41 +36,44 @@ func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (fields, er
 	if err != nil {
 		return nil, err
 	}
-	var ids []id.Object
-	list := rows(f.Objects, func(o *stats.ObjectStats) fields {
-		ids = append(ids, o.Object)
-		return append(fields{"object_id", o.Object, "home", some(o.Home), "queued", o.Queued}, figureRow(&o.CallStats)...)
-	})
-	p95 := make([]float64, len(f.P95))
-	for i, d := range f.P95 {
-		p95[i] = milliseconds(d, estimated)
-	}
-	answer := fields{
-		"since", f.Since, "total", append(figureRow(&f.Total), "p95_ms_by_minute", p95), "objects", list, "others", fields{"calls", f.Others.Calls, "errors", f.Others.Errors},
-		"objects_since", some(f.ObjectsSince), "silent", append([]id.Station{}, f.Unreachable...),
-	}
+	response := &apitypes.StatsResponse{Stats: toStats(&f)}
 	if !sizes {
-		return answer, nil
+		return response, nil
 	}
-	disk, err := x.addSizes(ctx, ids, list)
-	return append(answer, "disk", disk), err
+	usage, disk, err := x.diskUsage(ctx, convertAll(f.Objects, func(o *stats.ObjectStats) id.Object { return o.Object }))
+	for i := range usage {
+		response.Objects[i].Size = &usage[i]
+	}
+	response.Disk = disk
+	return response, err
 }
 
-// estimated is how exact the estimates of durations are shown.
-const estimated = 10 * time.Microsecond
+// latencyPrecision is the precision of the estimated latencies in a response.
+const latencyPrecision = 10 * time.Microsecond
 
-func figureRow(f *stats.CallStats) fields {
-	calls, errors := make([]uint64, len(f.Minutes)), make([]uint64, len(f.Minutes))
-	for i, m := range f.Minutes {
-		calls[i], errors[i] = m.Calls, m.Errors
-	}
-	return fields{
-		"calls", f.Calls, "errors", f.Errors, "median_ms", milliseconds(f.Median, estimated), "p95_ms", milliseconds(f.P95, estimated), "last_error", some(f.LastError),
-		"calls_by_minute", calls, "errors_by_minute", errors,
+func toStats(s *stats.Report) apitypes.Stats {
+	return apitypes.Stats{
+		Since: apitypes.Time(s.Since),
+		Total: apitypes.TotalStats{
+			CallStats:     toCallStats(&s.Total),
+			P95MSByMinute: convertAll(s.P95, func(d *time.Duration) float64 { return milliseconds(*d, latencyPrecision) }),
+		},
+		Objects: convertAll(s.Objects, func(o *stats.ObjectStats) apitypes.ObjectStats {
+			return apitypes.ObjectStats{ObjectID: o.Object, Home: o.Home, Queued: o.Queued, CallStats: toCallStats(&o.CallStats)}
+		}),
+		Others:       apitypes.CallCount(s.Others),
+		ObjectsSince: apitypes.Time(s.ObjectsSince),
+		Unreachable:  orEmpty(s.Unreachable),
 	}
 }
 
-// milliseconds gives a duration, rounded to a multiple of another one.
-func milliseconds(d, to time.Duration) float64 {
-	return float64(d.Round(to)) / float64(time.Millisecond)
+func toCallStats(s *stats.CallStats) apitypes.CallStats {
+	return apitypes.CallStats{
+		CallCount:      apitypes.CallCount(s.CallCount),
+		MedianMS:       milliseconds(s.Median, latencyPrecision),
+		P95MS:          milliseconds(s.P95, latencyPrecision),
+		LastErrorAt:    apitypes.Time(s.LastError),
+		CallsByMinute:  convertAll(s.Minutes, func(m *stats.CallCount) uint64 { return m.Calls }),
+		ErrorsByMinute: convertAll(s.Minutes, func(m *stats.CallCount) uint64 { return m.Errors }),
+	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -55,7 +56,7 @@ func (x *exchange) stream(ctx context.Context, read func(context.Context) (send 
 			x.event(": waiting: %s\n\n", e.CodeOf())
 		default:
 			x.logFailure(e, e.HTTPStatus())
-			why, _ := textOf(fields{"status", "error", "error", e.Text(), "code", e.CodeOf()}) // it is text
+			why, _ := encodeJSON(apitypes.Error{Status: "error", Message: e.Text(), Code: e.CodeOf()}) // strings always encode
 			x.event("event: end\ndata: %s\n", why)
 			_ = out.Flush() // the client may be gone
 			return nil

@@ -120,15 +120,15 @@ func TestConsoleLostStation(t *testing.T) {
 func asideCount(c *stationtest.Cluster, t *testing.T, at *stationtest.Member) int {
 	t.Helper()
 	var list struct {
-		Changes []struct {
-			ID string `json:"change_id"`
+		Conflicts []struct {
+			ID string `json:"conflict_id"`
 		}
 	}
-	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts", ""); json.Unmarshal([]byte(a.Body), &list) != nil || len(list.Changes) != 1 {
+	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts", ""); json.Unmarshal([]byte(a.Body), &list) != nil || len(list.Conflicts) != 1 {
 		t.Fatalf("set aside are %s", a.Body)
 	}
 	var change struct{ State struct{ Count int } }
-	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts/"+url.PathEscape(list.Changes[0].ID), ""); json.Unmarshal([]byte(a.Body), &change) != nil {
+	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts/"+url.PathEscape(list.Conflicts[0].ID), ""); json.Unmarshal([]byte(a.Body), &change) != nil {
 		t.Fatalf("the change is %s", a.Body)
 	}
 	return change.State.Count

@@ -36,7 +36,7 @@ func TestFiguresOfCluster(t *testing.T) {
 			Errors  uint64
 			Minutes []uint64 `json:"calls_by_minute"`
 		}
-		Silent []string
+		Unreachable []string
 	}) {
 		if a := c.Request(http.MethodGet, at, "/api/stats?sort=busy&limit=1", ""); a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &f) != nil || len(f.Objects) != 1 {
 			t.Fatalf("the figures are %d %s", a.Status, a.Body)
@@ -52,7 +52,7 @@ func TestFiguresOfCluster(t *testing.T) {
 		for _, n := range o.Minutes {
 			sum += n
 		}
-		if o.Object != shop || o.Home != second.ID || o.Calls-o.Errors != calls+later || sum != o.Calls || len(f.Silent) > 0 {
+		if o.Object != shop || o.Home != second.ID || o.Calls-o.Errors != calls+later || sum != o.Calls || len(f.Unreachable) > 0 {
 			t.Errorf("%s says %+v of %d and %d calls", m.ID, f, calls, later)
 		}
 	}
@@ -61,7 +61,7 @@ func TestFiguresOfCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, how := range []string{"frozen", "dead"} {
-		if f := figures(third); f.Objects[0].Calls-f.Objects[0].Errors != later || !slices.Equal(f.Silent, []string{first.ID}) {
+		if f := figures(third); f.Objects[0].Calls-f.Objects[0].Errors != later || !slices.Equal(f.Unreachable, []string{first.ID}) {
 			t.Errorf("if a station is %s, another one says %+v; it has %d calls", how, f, later)
 		}
 		out, err := stationtest.RunCommands(t, &stationtest.Station{Process: third.Process, T: t}, third.Dir, "station top")

@@ -65,9 +65,9 @@ func tryEverywhere(t *testing.T, c *stationtest.Cluster) {
 // try tries a POST at a station. The answer has the count of the object's.
 func try(c *stationtest.Cluster, m *stationtest.Member, object string) stationtest.Result {
 	a := c.Request(http.MethodPost, m, "/api/try", fmt.Sprintf(`{"object_id":%q,"method":"POST"}`, object))
-	var tried struct{ Answer struct{ Body string } }
+	var tried struct{ Response struct{ Body string } }
 	var said struct{ Count int }
-	if a.Status == http.StatusOK && json.Unmarshal([]byte(a.Body), &tried) == nil && json.NewDecoder(strings.NewReader(tried.Answer.Body)).Decode(&said) == nil {
+	if a.Status == http.StatusOK && json.Unmarshal([]byte(a.Body), &tried) == nil && json.NewDecoder(strings.NewReader(tried.Response.Body)).Decode(&said) == nil {
 		a.Count = said.Count
 	}
 	return a

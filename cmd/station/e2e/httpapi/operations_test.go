@@ -198,7 +198,7 @@ func operations() []row {
 		{name: "a key for no object", ask: inquiry{do: "set_state", object: "OBJ-none", key: "k", body: "1"}, status: 404, code: "not_found"},
 		{name: "a key that is set back", ask: obj("delete_state", func(q *inquiry) { q.key = "set &=ü" }), status: 200, gives: `[{"deleted":"set &=ü"}]`},
 		{name: "a key that is not there to end", ask: obj("delete_state", func(q *inquiry) { q.key = "set &=ü" }), status: 404, code: "no_such_key"},
-		{name: "what it does", ask: obj("status", nil), status: 200, gives: `[{"object":"OBJ","queued":0,"ran_twice":0,"running":false,"warm":true}]`},
+		{name: "what it does", ask: obj("status", nil), status: 200, gives: `[{"object":"OBJ","queued":0,"retries":0,"running":false,"warm":true}]`},
 		{name: "what was done to it", ask: obj("logs", func(q *inquiry) { q.levels, q.limit = []string{"INFO"}, 1 }), status: 200, gives: `[{"by":"operator","key":"set &=ü","level":"INFO","message":"state deleted"}]`},
 
 		{name: "a file for no object", ask: with(upload("s", formFile{"f", "a", "", "x"}), func(q *inquiry) { q.object = "OBJ-none" }), status: 404, code: "not_found"},

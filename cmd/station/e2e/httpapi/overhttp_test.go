@@ -276,7 +276,7 @@ func rowsOfHTTP(t *testing.T, do string, body []byte) (rows, next string) {
 		found = map[string]any{"deleted": in["key"]}
 	case "status":
 		delete(in, "status")
-		for _, name := range []string{"home", "copies"} {
+		for _, name := range []string{"home", "replicas"} {
 			delete(in, name)
 		}
 		found = rename(in)
@@ -314,7 +314,7 @@ func steady(t *testing.T, do string, rows any) string {
 				m[name] = v
 			}
 		}
-		for _, name := range []string{"time", "timestamp", "duration_ms", "entry_id", "pid", "since", "up_since", "last_seen", "last_problem", "last_problem_time", "restarts", "new", "request_id"} {
+		for _, name := range []string{"time", "timestamp", "duration_ms", "entry_id", "pid", "since", "up_since", "last_seen", "last_problem", "last_problem_at", "restarts", "new", "request_id"} {
 			delete(m, name)
 		}
 		if log, ok := m["log"].([]any); ok {

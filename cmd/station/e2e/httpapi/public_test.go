@@ -40,7 +40,7 @@ var stationOperations = []struct{ name, body string }{
 	{"GET /api/objects/{id}/jobs", ""},
 	{"POST /api/objects/{id}/jobs", `{"action":"resume"}`},
 	{"GET /api/objects/{id}/calls", ""},
-	{"POST /api/objects/{id}/calls", `{"repeat":"x"}`},
+	{"POST /api/objects/{id}/calls", `{"replay":"x"}`},
 	{"GET /api/objects/{id}/logs", ""},
 	{"POST /api/objects/{id}/test", `{"code": "x"}`},
 	{"GET /api/objects/{id}/export", ""},

@@ -104,8 +104,8 @@ func (a *attempt) String() string {
 
 // triedAnswer is what POST /api/try says.
 type triedAnswer struct {
-	Version int
-	Answer  struct {
+	Version  int
+	Response struct {
 		Status  int
 		Headers map[string]string
 		Body    string
@@ -360,10 +360,10 @@ func answerText(r stationtest.Response) string {
 
 func triedText(tried triedAnswer) string {
 	header := http.Header{}
-	for name, value := range tried.Answer.Headers {
+	for name, value := range tried.Response.Headers {
 		header.Set(name, value)
 	}
-	return answerText(stationtest.Response{Status: tried.Answer.Status, Header: header, Body: tried.Answer.Body + string(tried.Answer.Bytes)})
+	return answerText(stationtest.Response{Status: tried.Response.Status, Header: header, Body: tried.Response.Body + string(tried.Response.Bytes)})
 }
 
 // differs is what no two calls have alike: times, and what is made by chance.

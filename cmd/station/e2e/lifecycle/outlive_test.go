@@ -25,7 +25,7 @@ func TestNobodyReadsTheLog(t *testing.T) {
 			s.save("function GET() return 1 end")
 			s.gives("/objects/notes", "1")
 			s.save("function GET(") // which is logged
-			s.gives("/api/objects/notes", `"trouble":{`)
+			s.gives("/api/objects/notes", `"source_error":{`)
 			s.save("function GET() return 2 end")
 			s.gives("/objects/notes", "2")
 			if err := s.Stop(); err != nil {

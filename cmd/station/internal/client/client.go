@@ -21,6 +21,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/pluginhost/listen"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -218,33 +219,28 @@ func (c *call) noStation(format string, args ...any) error {
 	return cli.Exit(cli.Unreachable, fmt.Errorf("%s does not answer like a station: "+format, append([]any{c.at}, args...)...))
 }
 
-// failure is the body of an error as a station writes it.
+// failure is an error response from a station.
 type failure struct {
-	Status    string `json:"status"`
-	Text      string `json:"error"` // one sentence
-	Code      string `json:"code"`
-	Line      int    `json:"line"`
-	Traceback string `json:"traceback"`
-
+	body apitypes.Error
 	http int // status
 }
 
 // Error is the sentence, with the script's line where that does not name one.
 func (f *failure) Error() string {
-	if f.Line > 0 && !strings.Contains(f.Text, fmt.Sprintf(":%d:", f.Line)) {
-		return fmt.Sprintf("line %d: %s", f.Line, f.Text)
+	if f.body.Line > 0 && !strings.Contains(f.body.Message, fmt.Sprintf(":%d:", f.body.Line)) {
+		return fmt.Sprintf("line %d: %s", f.body.Line, f.body.Message)
 	}
-	return f.Text
+	return f.body.Message
 }
 
 // refusal is the error that a station has answered with.
 func (c *call) refusal(resp *http.Response, raw []byte) error {
 	f := &failure{http: resp.StatusCode}
-	if err := json.Unmarshal(raw, f); err != nil || f.Text == "" {
+	if err := json.Unmarshal(raw, &f.body); err != nil || f.body.Message == "" {
 		return c.noStation("%d %s", resp.StatusCode, http.StatusText(resp.StatusCode))
 	}
 	e := cli.Exit(exitCode(resp), f)
-	e.Detail = f.Traceback
+	e.Detail = f.body.Traceback
 	return e
 }
 

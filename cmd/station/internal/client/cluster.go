@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 var clusterCommands = []command{
@@ -22,24 +24,24 @@ var clusterCommands = []command{
 		return err
 	}},
 	{"remove", "", func(c *call) error {
-		return c.post(c.arg(0), "/api/cluster/remove", map[string]string{"station_id": c.arg(0)})
+		return c.post(c.arg(0), "/api/cluster/remove", apitypes.RemoveRequest{StationID: id.Station(c.arg(0))})
 	}},
 	{"recover", "yes", recoverCluster},
 }
 
 var memberCommands = []command{
 	{"members", "output", func(c *call) error {
-		return c.list("/api/cluster/stations", "stations", "id=station_id address=cluster_address active=is_active leader=is_master voter=is_voter version homes drained=is_drained syncing=is_copying lag=lag_seconds")
+		return c.list("/api/cluster/stations", "stations", "id=station_id address=cluster_address active=is_active leader=is_master voter=is_voter version homes drained=is_drained syncing=is_syncing lag=lag_seconds")
 	}},
 	{"move", "", func(c *call) error {
-		return c.post(c.arg(0), "/api/cluster/move", map[string]string{"object_id": c.arg(0), "to_station": c.arg(1)})
+		return c.post(c.arg(0), "/api/cluster/move", apitypes.MoveRequest{ObjectID: id.Object(c.arg(0)), ToStation: id.Station(c.arg(1))})
 	}},
 	{"drain", "undo", drain},
 }
 
 var conflictCommands = []command{
 	{"ls", "output", func(c *call) error {
-		return c.list("/api/cluster/conflicts", "changes", "id=change_id object=object_id from=from_station")
+		return c.list("/api/cluster/conflicts", "conflicts", "id=conflict_id object=object_id from=from_station")
 	}},
 	{"show", "", func(c *call) error { return c.show(conflictPath(c.arg(0))) }},
 	{"apply", "yes", func(c *call) error {
@@ -68,8 +70,8 @@ var pluginCommands = []command{
 }
 
 func foundCluster(c *call) error {
-	places := map[string]string{"cluster_listen": c.text("cluster-listen"), "advertise": c.text("advertise")}
-	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/init", json: places}, new(struct{})); err != nil {
+	places := apitypes.InitRequest{ClusterListen: c.text("cluster-listen"), Advertise: c.text("advertise")}
+	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/init", json: places}, new(apitypes.StationConfirmation)); err != nil {
 		return err
 	}
 	first, err := c.awaitMember()
@@ -81,24 +83,8 @@ func foundCluster(c *call) error {
 		return err
 	}
 	fmt.Fprintf(c.OutOrStdout(), "%s is the first station of a cluster. Others join at %s: on another machine, run\n\n  station serve --join %[2]s --join-token %s\n",
-		cli.Visible(first.Station, ""), cli.Visible(first.Address, ""), token)
+		cli.Visible(string(first.StationID), ""), cli.Visible(first.ClusterAddress, ""), token)
 	return nil
-}
-
-// member of a cluster, as /cluster/stations has it.
-type station struct {
-	Station string `json:"station_id"`
-	Address string `json:"cluster_address"`
-	Leader  bool   `json:"is_master"`
-	Homes   int    `json:"homes"`
-	Taking  int    `json:"taking_over"`
-	Drained bool   `json:"is_drained"`
-}
-
-// cluster is what /cluster/stations answers.
-type cluster struct {
-	Station  string `json:"station_id"` // which answers
-	Stations []station
 }
 
 // memberTime is how long a station may take to start again as a member of a cluster.
@@ -106,22 +92,22 @@ const memberTime = time.Minute
 
 // awaitMember waits until the station answers as a member of a cluster that decides, and gives
 // what it says of itself. It starts again meanwhile, so that requests may fail.
-func (c *call) awaitMember() (station, error) {
+func (c *call) awaitMember() (apitypes.Station, error) {
 	before := c.Context()
 	defer c.SetContext(before)
 	ctx, cancel := context.WithTimeoutCause(before, memberTime, fmt.Errorf("the station has not become a member of the cluster within %v; its log says why", memberTime))
 	defer cancel()
 	c.SetContext(ctx)
 	for {
-		var all cluster
+		var all apitypes.StationList
 		_ = c.ask("/api/cluster/stations", &all) // it has no stations then
 		for _, m := range all.Stations {
-			if m.Station == all.Station && m.Leader && m.Address != "" {
+			if m.StationID == all.StationID && m.IsLeader && m.ClusterAddress != "" {
 				return m, nil
 			}
 		}
 		if c.pause(100*time.Millisecond) != nil {
-			return station{}, context.Cause(ctx)
+			return apitypes.Station{}, context.Cause(ctx)
 		}
 	}
 }
@@ -138,7 +124,7 @@ func (c *call) pause(d time.Duration) error {
 
 // joinToken asks for the secret with which stations join.
 func (c *call) joinToken() (string, error) {
-	var answer struct{ Token string }
+	var answer apitypes.JoinToken
 	err := c.ask("/api/cluster/token", &answer)
 	return cli.Visible(answer.Token, ""), err
 }
@@ -149,7 +135,7 @@ func recoverCluster(c *call) error {
 	if err := c.confirm(question); err != nil {
 		return err
 	}
-	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/recover"}, new(struct{})); err != nil {
+	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/recover"}, new(apitypes.StationConfirmation)); err != nil {
 		return err
 	}
 	if _, err := c.awaitMember(); err != nil {
@@ -160,37 +146,34 @@ func recoverCluster(c *call) error {
 }
 
 func drain(c *call) error {
-	var done struct {
-		Message string
-		Station string `json:"station_id"`
-	}
-	order := map[string]any{"station_id": c.arg(0), "undo": c.is("undo")}
+	var done apitypes.StationConfirmation
+	order := apitypes.DrainRequest{StationID: id.Station(c.arg(0)), Undo: c.is("undo")}
 	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/drain", json: order}, &done); err != nil {
 		return err
 	}
 	if !c.is("undo") {
-		if err := c.awaitDrained(done.Station); err != nil {
+		if err := c.awaitDrained(done.StationID); err != nil {
 			return err
 		}
 		done.Message = "The station runs no objects any more: you can stop it"
 	}
-	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(done.Station, ""), cli.Visible(done.Message, ""))
+	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(string(done.StationID), ""), cli.Visible(done.Message, ""))
 	return nil
 }
 
 // awaitDrained waits until other stations run all objects that a station had, and shows how many do.
-func (c *call) awaitDrained(station string) error {
+func (c *call) awaitDrained(station id.Station) error {
 	var moved *cli.Progress
 	for first := 0; ; {
-		var all cluster
+		var all apitypes.StationList
 		if err := c.ask("/api/cluster/stations", &all); err != nil {
 			return err
 		}
 		left, undone := 0, false
 		for _, m := range all.Stations {
-			left += m.Taking // they need this station's copy until they run
-			if m.Station == station {
-				left, undone = left+m.Homes, !m.Drained
+			left += m.TakingOver // they need this station's copy until they run
+			if m.StationID == station {
+				left, undone = left+m.Homes, !m.IsDrained
 			}
 		}
 		switch {

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -109,17 +110,13 @@ func completeID(own Locate) cobra.CompletionFunc {
 		ctx, cancel := context.WithTimeout(cmd.Context(), 500*time.Millisecond)
 		defer cancel()
 		cmd.SetContext(ctx)
-		var found struct {
-			Objects []struct {
-				ID string `json:"object_id"`
-			}
-		}
+		var found apitypes.ObjectList
 		if c, err := newCall(cmd, args, own); err == nil {
 			_ = c.ask(query(objectsPath, "limit", "1000", "prefix", begun), &found) // without an answer there are none
 		}
 		for _, o := range found.Objects {
-			if _, err := id.ParseObject(o.ID); err == nil { // a shell acts on other characters
-				ids = append(ids, o.ID)
+			if _, err := id.ParseObject(string(o.ObjectID)); err == nil { // a shell acts on other characters
+				ids = append(ids, string(o.ObjectID))
 			}
 		}
 		return ids, cobra.ShellCompDirectiveNoFileComp
@@ -161,10 +158,7 @@ func (c *call) show(path string) error {
 
 // change sends a request that changes something, and prints what the station says.
 func (c *call) change(label string, r request) error {
-	var done struct {
-		Message string
-		New     uint64 `json:"new_version_id"`
-	}
+	var done apitypes.RolledBack // other confirmations fill in only the message
 	if hash := c.text("if-match"); hash != "" {
 		r.header = http.Header{"If-Match": {`"` + hash + `"`}}
 	}
@@ -174,8 +168,8 @@ func (c *call) change(label string, r request) error {
 	if r.sent != nil {
 		r.sent.Clear()
 	}
-	if done.New > 0 {
-		done.Message = fmt.Sprintf("%s, as version %d", done.Message, done.New)
+	if done.NewVersionID > 0 {
+		done.Message = fmt.Sprintf("%s, as version %d", done.Message, done.NewVersionID)
 	}
 	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(label, ""), cli.Visible(done.Message, ""))
 	return nil

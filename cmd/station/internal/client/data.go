@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -54,11 +55,14 @@ func (c *call) key() string { return query(c.object+"/state", "key", c.arg(1)) }
 func (c *call) file(name string) string { return c.object + "/files/" + url.PathEscape(name) }
 
 func printValue(c *call) error {
-	var answer struct{ State object }
-	if err := c.ask(c.key(), &answer); err != nil {
+	var page apitypes.StatePage
+	if err := c.ask(c.key(), &page); err != nil {
 		return err
 	}
-	value := answer.State[c.arg(1)]
+	if len(page.State) != 1 {
+		return c.noStation("it returned %d keys instead of one", len(page.State))
+	}
+	value := page.State[0].Value
 	if !c.is("text") {
 		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(value, '\n')))
 	}

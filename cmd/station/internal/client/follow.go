@@ -2,7 +2,6 @@ package client
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
 const (
@@ -69,7 +69,7 @@ func (c *call) follow(path string, filters []string, out *entries) error {
 // passing reports whether a stream that ended so can go on later.
 func passing(err error) bool {
 	if f, ok := errors.AsType[*failure](err); ok {
-		return f.Code == "stopping" || f.http == http.StatusServiceUnavailable || f.http == http.StatusTooManyRequests || f.http == http.StatusGatewayTimeout
+		return f.body.Code == "stopping" || f.http == http.StatusServiceUnavailable || f.http == http.StatusTooManyRequests || f.http == http.StatusGatewayTimeout
 	}
 	return cli.ExitCode(err) == cli.Unreachable
 }
@@ -108,34 +108,26 @@ func (f *follower) stream() (heard bool, err error) {
 
 // hear prints the entries of an event, and before them those that the stream lacks.
 func (f *follower) hear(data string) error {
-	var event struct {
-		Reset   bool
-		Since   string
-		Logs    []json.RawMessage
-		Objects []struct {
-			ID      string `json:"object_id"`
-			Deleted bool
-		}
-	}
+	var event apitypes.ChangeEvent
 	if err := json.Unmarshal([]byte(data), &event); err != nil {
 		return f.noStation("%w", err)
 	}
-	if event.Reset {
-		if err := f.catchUp(event.Since); err != nil {
+	if event.Reset && event.Since != nil {
+		if err := f.catchUp(event.Since.String()); err != nil {
 			return err
 		}
 	}
 	for _, entry := range event.Logs {
-		if own, is := bytes.CutPrefix(entry, []byte(`{"object_id":"`+f.object+`",`)); is { // as in the log of one object
-			entry = append([]byte("{"), own...)
+		if string(entry.ObjectID) == f.object {
+			entry.ObjectID = "" // as in the log of a single object
 		}
-		if err := f.out.print(entry); err != nil {
+		if err := f.out.print(encoded(entry)); err != nil {
 			return err
 		}
 	}
 	for _, o := range event.Objects {
-		if o.Deleted && o.ID == f.object {
-			return cli.Exit(cli.NotFound, fmt.Errorf("the object %s is gone", cli.Visible(o.ID, "")))
+		if o.Deleted && string(o.ObjectID) == f.object {
+			return cli.Exit(cli.NotFound, fmt.Errorf("the object %s is gone", cli.Visible(f.object, "")))
 		}
 	}
 	return nil
@@ -160,7 +152,7 @@ func (f *follower) catchUp(since string) error {
 // ended gives the error of an event that ends a stream, such as that the station stops.
 func ended(data string) error {
 	e := &failure{}
-	if err := json.Unmarshal([]byte(data), e); err != nil {
+	if err := json.Unmarshal([]byte(data), &e.body); err != nil {
 		return err
 	}
 	return cli.Exit(cli.NotFound, e)

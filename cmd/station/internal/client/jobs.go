@@ -8,8 +8,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
 var jobCommands = []command{
@@ -22,18 +24,12 @@ var jobCommands = []command{
 
 // steerJob does what the command is called.
 func steerJob(c *call) error {
-	var done struct {
-		Message string
-		Run     struct{ Error string }
-	}
-	order := map[string]string{"action": c.Name()}
-	if name := c.arg(1); name != "" {
-		order["name"] = name
-	}
+	var done apitypes.JobResult
+	order := apitypes.JobRequest{Action: c.Name(), Name: c.arg(1)}
 	if err := c.do(request{method: http.MethodPost, path: c.object + "/jobs", json: order}, &done); err != nil {
 		return err
 	}
-	if done.Run.Error != "" {
+	if done.Run != nil && done.Run.Error != "" {
 		return cli.Exit(cli.Refused, errors.New(done.Message))
 	}
 	fmt.Fprintf(c.OutOrStdout(), "%s: %s\n", cli.Visible(strings.Join(c.args, " "), ""), cli.Visible(done.Message, ""))
@@ -48,45 +44,35 @@ func listJobs(c *call) error {
 	if c.text("output") == cli.JSON {
 		return c.list(path, "objects", "")
 	}
-	var all []object
+	var all []apitypes.JobSummary
 	for p, err := range c.pages(path, "objects") {
 		if err != nil {
 			return err
 		}
+		var list apitypes.JobSummaryList
+		if err := json.Unmarshal(p.answer, &list); err != nil {
+			return c.noStation("%w", err)
+		}
 		if len(all) == 0 {
-			c.warn(p.answer)
+			c.warn(list.DisabledReason)
 		}
-		for _, raw := range p.rows {
-			var row object
-			if err := json.Unmarshal(raw, &row); err != nil {
-				return c.noStation("%w", err)
-			}
-			all = append(all, row)
-		}
+		all = append(all, list.Objects...)
 	}
-	troubled := func(o object) int {
-		return slices.Index([]string{"failing", "stopped", "waiting"}, cell("", o["state"]))
+	rank := func(o apitypes.JobSummary) int {
+		return slices.Index([]string{"failing", "stopped", "waiting"}, o.State)
 	}
-	slices.SortStableFunc(all, func(a, b object) int { return cmp.Compare(troubled(a), troubled(b)) })
-	r := cli.NewRows(c.Command, "id", "state", "next", "waiting", "retried", "failed", "error")
+	slices.SortStableFunc(all, func(a, b apitypes.JobSummary) int { return cmp.Compare(rank(a), rank(b)) })
+	r := cli.NewRows(c.Command, "id", "state", "next", "waiting", "retrying", "failed", "error")
 	for _, o := range all {
-		r.Add(cells(o, "object_id", "state", "next", "waiting", "retried", "failed", "error")...)
+		r.Add(string(o.ObjectID), o.State, o.NextRunAt.String(), fmt.Sprint(o.Waiting), fmt.Sprint(o.Retrying), fmt.Sprint(o.Failed), o.Error)
 	}
 	return r.Flush()
 }
 
-// warn says what keeps jobs from running.
-func (c *call) warn(answer json.RawMessage) {
-	var is struct {
-		NoJobs string `json:"no_jobs"`
-		State  string
-		Error  string
-	}
-	_ = json.Unmarshal(answer, &is) // which was read before
-	for _, why := range []string{is.NoJobs, is.Error} {
-		if why != "" && (why == is.NoJobs || is.State == "stopped") {
-			fmt.Fprintln(c.ErrOrStderr(), "station:", cli.Visible(why, ""))
-		}
+// warn prints a message to standard error, unless it is empty.
+func (c *call) warn(message string) {
+	if message != "" {
+		fmt.Fprintln(c.ErrOrStderr(), "station:", cli.Visible(message, ""))
 	}
 }
 
@@ -99,26 +85,23 @@ func listObjectJobs(c *call) error {
 	if c.text("output") == cli.JSON {
 		return c.show(path)
 	}
-	var raw json.RawMessage
-	if err := c.ask(path, &raw); err != nil {
+	var list apitypes.JobList
+	if err := c.ask(path, &list); err != nil {
 		return err
 	}
-	var l struct {
-		Jobs, Ended []object
-		More        bool `json:"jobs_cut"`
+	c.warn(list.DisabledReason)
+	if list.State == "stopped" {
+		c.warn(list.Error)
 	}
-	if err := json.Unmarshal(raw, &l); err != nil {
-		return c.noStation("%w", err)
+	r := cli.NewRows(c.Command, "state", "name", "action", "due", "failures", "took", "request_id", "error")
+	for _, j := range list.Jobs {
+		r.Add(j.State, j.Name, j.Action, j.Due.String(), fmt.Sprint(j.Failures), "", "", j.Error)
 	}
-	c.warn(raw)
-	r := cli.NewRows(c.Command, "state", "name", "does", "due", "failures", "took", "request_id", "error")
-	for _, j := range l.Jobs {
-		r.Add(cells(j, "state", "name", "does", "due", "failures", "", "", "error")...)
+	for _, run := range list.RecentRuns {
+		took := formatDuration(time.Duration(run.DurationMS * float64(time.Millisecond)))
+		r.Add(run.State, run.Name, run.Action, run.Due.String(), "", took, run.RequestID, run.Error)
 	}
-	for _, j := range l.Ended {
-		r.Add(cells(j, "state", "name", "does", "due", "", "duration_seconds", "request_id", "error")...)
-	}
-	if l.More {
+	if list.JobsTruncated {
 		fmt.Fprintln(c.ErrOrStderr(), "station: the list shows only the first 1,000 waiting and the first 1,000 failed jobs")
 	}
 	return r.Flush()

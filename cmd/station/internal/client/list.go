@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
 // object is one of JSON whose values are as they were sent.
@@ -82,11 +84,8 @@ func rows(list json.RawMessage) (all []json.RawMessage, err error) {
 
 // encoded gives a value as JSON, with < and & as they are.
 func encoded(v any) json.RawMessage {
-	var b bytes.Buffer
-	e := json.NewEncoder(&b)
-	e.SetEscapeHTML(false)
-	_ = e.Encode(v) // a buffer takes all, and texts and what was JSON have no errors
-	return bytes.TrimSpace(b.Bytes())
+	text, _ := apitypes.Marshal(v) // strings and values that were decoded from JSON always encode
+	return bytes.TrimSpace(text)
 }
 
 // whole gives all pages of a list as one: the last answer, with the elements of all.
@@ -172,7 +171,11 @@ func long(value json.RawMessage) string {
 	if json.Unmarshal(value, &seconds) != nil {
 		return string(value)
 	}
-	d := time.Duration(seconds * float64(time.Second))
+	return formatDuration(time.Duration(seconds * float64(time.Second)))
+}
+
+// formatDuration rounds d to a precision that suits its length.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= time.Minute:
 		d = d.Round(time.Second)
@@ -180,4 +183,19 @@ func long(value json.RawMessage) string {
 		d = d.Round(100 * time.Millisecond)
 	}
 	return d.Round(time.Millisecond).String()
+}
+
+// nonZero formats a number, and returns an empty cell for 0.
+func nonZero[T int | uint64](n T) string {
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprint(n)
+}
+
+func yesNo(b bool) string {
+	if b {
+		return "yes"
+	}
+	return "no"
 }

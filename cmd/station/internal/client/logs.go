@@ -123,24 +123,15 @@ func (p *entries) printAll(list []json.RawMessage) error {
 }
 
 func (p *entries) print(raw json.RawMessage) error {
-	if p.seen != nil {
-		var e struct {
-			Object string `json:"object_id"`
-			ID     string `json:"entry_id"`
-		}
-		if err := json.Unmarshal(raw, &e); err != nil {
-			return p.noStation("%w", err)
-		}
-		if !p.seen.add(e.Object + " " + e.ID) {
-			return nil
-		}
-	}
-	if p.text("output") == cli.JSON {
-		return cli.PrintText(p.OutOrStdout(), bytes.NewReader(append(raw, '\n')))
-	}
 	var entry object
 	if err := json.Unmarshal(raw, &entry); err != nil {
 		return p.noStation("%w", err)
+	}
+	if p.seen != nil && !p.seen.add(cell("", entry["object_id"])+" "+cell("", entry["entry_id"])) {
+		return nil
+	}
+	if p.text("output") == cli.JSON {
+		return cli.PrintText(p.OutOrStdout(), bytes.NewReader(append(raw, '\n')))
 	}
 	own := map[string]string{}
 	var cells []string

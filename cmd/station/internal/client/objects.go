@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
@@ -62,19 +62,21 @@ func listObjects(c *call) error {
 	if err != nil || c.text("output") != cli.Table {
 		return err
 	}
-	var answer struct {
-		Objects []struct{ Size int64 }
-		Disk    struct{ Free, Total int64 }
-	}
-	if err := json.Unmarshal(all.answer, &answer); err != nil {
+	var list apitypes.ObjectList
+	if err := json.Unmarshal(all.answer, &list); err != nil {
 		return c.noStation("%w", err)
 	}
+	if list.Disk == nil {
+		return c.noStation("its response has no disk usage")
+	}
 	size := int64(0)
-	for _, o := range answer.Objects {
-		size += o.Size
+	for _, o := range list.Objects {
+		if o.Size != nil {
+			size += *o.Size
+		}
 	}
 	_, err = fmt.Fprintf(c.OutOrStdout(), "%s: %s; on the disk %s of %s are free\n",
-		cli.Counted(len(answer.Objects), "object", "objects"), cli.Size(size), cli.Size(answer.Disk.Free), cli.Size(answer.Disk.Total))
+		cli.Counted(len(list.Objects), "object", "objects"), cli.Size(size), cli.Size(int64(list.Disk.Free)), cli.Size(int64(list.Disk.Total)))
 	return err
 }
 
@@ -84,13 +86,13 @@ func printSource(c *call) error {
 		if err := checkVersion(number); err != nil {
 			return err
 		}
-		var answer struct{ Version struct{ Content string } }
+		var answer apitypes.VersionResponse
 		if err := c.ask(c.object+"/versions/"+number, &answer); err != nil {
 			return err
 		}
 		text = answer.Version.Content
 	} else {
-		var answer struct{ Source string }
+		var answer apitypes.Source
 		if err := c.ask(c.object+"/source", &answer); err != nil {
 			return err
 		}
@@ -112,7 +114,7 @@ func saveSource(c *call) error {
 	if err != nil {
 		return err
 	}
-	maps.Copy(sent, c.noted())
+	sent.Author, sent.Message = c.text("author"), c.text("message")
 	err = c.change(c.arg(0), request{method: http.MethodPut, path: c.object + "/source", json: sent})
 	if err == nil {
 		c.tellTrouble()
@@ -120,8 +122,8 @@ func saveSource(c *call) error {
 	return err
 }
 
-// script gives the source that a file has, as the station takes it.
-func (c *call) script(file string) (map[string]any, error) {
+// script reads a script and the files that it embeds.
+func (c *call) script(file string) (*apitypes.SourceRequest, error) {
 	text, err := c.readInput(file)
 	if err != nil {
 		return nil, err
@@ -130,18 +132,7 @@ func (c *call) script(file string) (map[string]any, error) {
 		return nil, errors.New(errs.From(err).Text())
 	}
 	files, err := scriptdir.Embedded(file, text)
-	return map[string]any{"code": string(text), "files": files}, err
-}
-
-// noted gives the fields of a request that say what a new version says of itself.
-func (c *call) noted() map[string]any {
-	sent := map[string]any{}
-	for _, name := range []string{"author", "message"} {
-		if value := c.text(name); value != "" {
-			sent[name] = value
-		}
-	}
-	return sent
+	return &apitypes.SourceRequest{Code: new(string(text)), Files: files}, err
 }
 
 func printDiff(c *call) error {
@@ -178,8 +169,11 @@ func rollBack(c *call) error {
 	if err := checkVersion(c.arg(1)); err != nil {
 		return err
 	}
-	sent := c.noted()
-	sent["version_id"] = c.arg(1)
+	sent := apitypes.RollbackRequest{
+		VersionID: json.Number(strings.TrimLeft(c.arg(1), "0")), // JSON does not allow leading zeros
+		Author:    c.text("author"),
+		Message:   c.text("message"),
+	}
 	return c.post(c.arg(0), c.object+"/rollback", sent)
 }
 
@@ -188,48 +182,45 @@ func printStatus(c *call) error {
 	if c.text("output") == cli.JSON {
 		return c.show(path)
 	}
-	var s object
+	var s apitypes.ObjectStatus
 	if err := c.ask(path, &s); err != nil {
 		return err
 	}
 	r := cli.NewRows(c.Command, "what", "value")
-	for _, row := range [][2]string{{"home", "home"}, {"since", "home_since"}, {"running", "running"}, {"calls that wait", "queued"}, {"in memory", "warm"}, {"calls that ran twice", "ran_twice"}} {
-		if value := cell("", s[row[1]]); value != "" {
-			r.Add(row[0], value)
-		}
+	if s.Home != "" {
+		r.Add("home", string(s.Home))
 	}
-	var copies []object
-	_ = json.Unmarshal(s["copies"], &copies) // a station on its own has none
-	for _, other := range copies {
-		lacks := "unknown"
-		if n, err := strconv.Atoi(cell("", other["missing_commits"])); err == nil {
-			lacks = "lacks " + cli.Counted(n, "change", "changes")
-		}
-		if lacks == "lacks 0 changes" {
-			lacks = "complete"
-		}
-		r.Add("replica on "+cell("", other["station_id"]), lacks)
+	if !s.HomeSince.IsZero() {
+		r.Add("since", s.HomeSince.String())
+	}
+	r.Add("running", yesNo(s.Running))
+	r.Add("calls that wait", fmt.Sprint(s.Queued))
+	r.Add("in memory", yesNo(s.Warm))
+	r.Add("calls that ran twice", fmt.Sprint(s.Retries))
+	for _, replica := range s.Replicas {
+		r.Add("replica on "+string(replica.StationID), replicaState(replica.MissingCommits))
 	}
 	return r.Flush()
 }
 
-// Trouble is why a station does not run what the file of a script holds.
-type Trouble struct {
-	Kind    string
-	File    string // below the scripts folder
-	Line    int
-	Message string
-	Serving uint64 `json:"serving_version"`
+func replicaState(missing *uint64) string {
+	switch {
+	case missing == nil:
+		return "unknown"
+	case *missing == 0:
+		return "complete"
+	}
+	return "lacks " + cli.Counted(int(*missing), "change", "changes")
 }
 
-// Troubles asks a running station for those of scripts. What it does not have is left out.
-func Troubles(cmd *cobra.Command, own Locate, objects []id.Object, each func(Trouble)) error {
+// SourceErrors asks a running station for the source errors of objects. It skips objects that the station does not have.
+func SourceErrors(cmd *cobra.Command, own Locate, objects []id.Object, each func(apitypes.SourceError)) error {
 	c, err := newCall(cmd, nil, own)
 	if err != nil {
 		return err
 	}
 	for _, o := range objects {
-		t, err := c.trouble(objectsPath + "/" + string(o))
+		t, err := c.sourceError(objectsPath + "/" + string(o))
 		if err != nil && cli.ExitCode(err) != cli.NotFound {
 			return err
 		}
@@ -240,10 +231,10 @@ func Troubles(cmd *cobra.Command, own Locate, objects []id.Object, each func(Tro
 	return nil
 }
 
-func (c *call) trouble(object string) (*Trouble, error) {
-	var answer struct{ Metadata struct{ Trouble *Trouble } }
+func (c *call) sourceError(object string) (*apitypes.SourceError, error) {
+	var answer apitypes.MetadataResponse
 	err := c.ask(object, &answer)
-	return answer.Metadata.Trouble, err
+	return answer.Metadata.SourceError, err
 }
 
 // tellTrouble says why the script's file holds something else than the version that is live. That takes a request, so
@@ -252,13 +243,13 @@ func (c *call) tellTrouble() {
 	if !cli.IsTerminal(c.ErrOrStderr()) {
 		return
 	}
-	t, err := c.trouble(c.object)
-	if err != nil || t == nil || t.Serving == 0 { // the answer was an error, which says why
+	t, err := c.sourceError(c.object)
+	if err != nil || t == nil || t.ServingVersion == 0 { // the answer was an error, which says why
 		return
 	}
 	at := t.File
 	if t.Line > 0 {
 		at += ":" + strconv.Itoa(t.Line)
 	}
-	fmt.Fprintf(c.ErrOrStderr(), "station: version %d is live, and not what the file holds: %s\n", t.Serving, cli.Visible(at+": "+t.Message, ""))
+	fmt.Fprintf(c.ErrOrStderr(), "station: version %d is live, and not what the file holds: %s\n", t.ServingVersion, cli.Visible(at+": "+t.Message, ""))
 }

@@ -18,6 +18,7 @@ import (
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 	"github.com/dbbasic/station/framework/api"
+	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
 // callMethods are those that an object may answer.
@@ -253,10 +254,10 @@ func (c *call) printHead(resp *http.Response) {
 // isFailure reports whether an answer is an error as the station writes them, and
 // nothing else: a sentence says all of it.
 func isFailure(raw []byte) bool {
-	var f failure
+	var f apitypes.Error
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.DisallowUnknownFields()
-	return d.Decode(&f) == nil && f.Status == "error" && f.Text != ""
+	return d.Decode(&f) == nil && f.Status == "error" && f.Message != ""
 }
 
 // printBody prints the body of an answer: as it is or, to a terminal, so that people can read it.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
 // topPause is how long figures stand on a terminal before they are asked for again.
@@ -14,21 +15,6 @@ const topPause = 2 * time.Second
 
 // figuresKept is how many minutes a station has figures of.
 const figuresKept = 60
-
-// figures is what /figures answers.
-type figures struct {
-	Total struct {
-		Calls   uint64
-		Errors  uint64
-		Median  float64  `json:"median_ms"`
-		P95     float64  `json:"p95_ms"`
-		Minutes []uint64 `json:"calls_by_minute"`
-	}
-	Objects      []object
-	ObjectsSince string `json:"objects_since"`
-	Others       struct{ Calls, Errors uint64 }
-	Silent       []string
-}
 
 // printTop prints which objects are worst, and on a terminal again and again until it is interrupted.
 func printTop(c *call) error {
@@ -67,11 +53,11 @@ func (c *call) printFigures() error {
 	if c.text("output") == cli.JSON {
 		return c.show(path)
 	}
-	var f figures
+	var f apitypes.Stats
 	if err := c.ask(path, &f); err != nil {
 		return err
 	}
-	var now summary
+	var now apitypes.HealthSummary
 	if err := c.ask(summaryPath, &now); err != nil {
 		return err
 	}
@@ -79,31 +65,32 @@ func (c *call) printFigures() error {
 	if c.text("output") == cli.TSV {
 		notes = c.ErrOrStderr()
 	} else {
-		fmt.Fprintf(notes, "%s\n%s in %s", cli.Visible(now.Sentence, ""), cli.Counted(int(f.Total.Calls), "call", "calls"), cli.Counted(len(f.Total.Minutes), "minute", "minutes"))
+		fmt.Fprintf(notes, "%s\n%s in %s", cli.Visible(now.Message, ""), cli.Counted(int(f.Total.Calls), "call", "calls"), cli.Counted(len(f.Total.CallsByMinute), "minute", "minutes"))
 		if f.Total.Calls > 0 {
-			fmt.Fprintf(notes, ": %d failed, half took up to %v ms, 95 %% up to %v ms", f.Total.Errors, f.Total.Median, f.Total.P95)
+			fmt.Fprintf(notes, ": %d failed, half took up to %v ms, 95 %% up to %v ms", f.Total.Errors, f.Total.MedianMS, f.Total.P95MS)
 		}
 		fmt.Fprintln(notes)
 	}
-	if since := c.text("since"); since != "" && len(f.Total.Minutes) >= figuresKept {
+	if since := c.text("since"); since != "" && len(f.Total.CallsByMinute) >= figuresKept {
 		fmt.Fprintf(notes, "Stats cover the last hour only. \"station logs --level error --since %s\" has older errors.\n",
 			cli.Visible(since, ""))
 	}
-	f.warn(notes)
+	warnIncomplete(notes, &f)
 	r := cli.NewRows(c.Command, "id", "calls", "errors", "median_ms", "p95_ms", "queued", "last_error", "home")
 	for _, o := range f.Objects {
-		r.Add(cells(o, "object_id", "calls", "errors", "median_ms", "p95_ms", "queued", "last_error", "home")...)
+		r.Add(string(o.ObjectID), fmt.Sprint(o.Calls), fmt.Sprint(o.Errors), fmt.Sprint(o.MedianMS), fmt.Sprint(o.P95MS),
+			fmt.Sprint(o.Queued), o.LastErrorAt.String(), string(o.Home))
 	}
 	return r.Flush()
 }
 
-// warn says what the figures lack.
-func (f *figures) warn(w io.Writer) {
-	for _, station := range f.Silent {
-		fmt.Fprintf(w, "The station %s does not answer: its calls are missing.\n", cli.Visible(station, ""))
+// warnIncomplete reports the calls that are missing from the stats.
+func warnIncomplete(w io.Writer, f *apitypes.Stats) {
+	for _, station := range f.Unreachable {
+		fmt.Fprintf(w, "The station %s does not answer: its calls are missing.\n", cli.Visible(string(station), ""))
 	}
-	if f.ObjectsSince != "" {
-		fmt.Fprintf(w, "So many objects were called that only the calls from %s on count below.\n", cli.Visible(f.ObjectsSince, ""))
+	if !f.ObjectsSince.IsZero() {
+		fmt.Fprintf(w, "So many objects were called that only the calls from %s on count below.\n", f.ObjectsSince)
 	}
 	if f.Others.Calls > 0 {
 		fmt.Fprintf(w, "%s of objects that are not listed: %d failed\n", cli.Counted(int(f.Others.Calls), "call", "calls"), f.Others.Errors)

@@ -21,7 +21,7 @@ func TestTopOnATerminal(t *testing.T) {
 	var asked atomic.Int64
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == summaryPath {
-			fmt.Fprint(w, `{"sentence":"No problems found."}`)
+			fmt.Fprint(w, `{"message":"No problems found."}`)
 			return
 		}
 		n := asked.Add(1)
@@ -30,7 +30,7 @@ func TestTopOnATerminal(t *testing.T) {
 			fmt.Fprint(w, `{"status":"error","error":"The station is stopping.","code":"stopping"}`)
 			return
 		}
-		fmt.Fprintf(w, `{"total":{"calls":%d,"calls_by_minute":[1,2]},"objects":[{"object_id":"shop%s"}],"silent":["s\u001b3"]}`, n, strings.Repeat("_", 99))
+		fmt.Fprintf(w, `{"total":{"calls":%d,"calls_by_minute":[1,2]},"objects":[{"object_id":"shop%s"}],"unreachable":["s\u001b3"]}`, n, strings.Repeat("_", 99))
 	}))
 	t.Cleanup(srv.Close)
 	terminal, to, err := pty.Open()

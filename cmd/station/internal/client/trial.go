@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/cmd/station/internal/cli"
+	"github.com/dbbasic/station/framework/api/apitypes"
+	"github.com/dbbasic/station/sdk/id"
 )
 
 // tryObject makes a call that changes nothing, and shows what it would have changed.
@@ -21,23 +23,24 @@ func tryObject(c *call) error {
 		if len(c.args) > 1 || c.is("visitor") || c.Flags().Changed("data") {
 			return cli.Usage("a job gets what it was scheduled with: leave out the request")
 		}
-		return c.try(map[string]any{"object_id": c.args[0], "job": job})
+		return c.try(&apitypes.DryRunRequest{Job: job})
 	}
 	r, err := c.order(request{site: c.args[0], path: "/"})
 	if err != nil {
 		return err
 	}
-	trial := map[string]any{"object_id": c.args[0], "method": r.method, "path": r.path, "visitor": c.is("visitor")}
+	sent := apitypes.ObjectRequest{Method: r.method, Path: r.path, Visitor: c.is("visitor")}
 	switch {
 	case r.json != nil:
-		trial["body"] = r.json
+		sent.Body, err = json.Marshal(r.json)
 	case r.body != nil:
-		if trial["body_base64"], err = io.ReadAll(r.body); err != nil {
-			return err
-		}
-		trial["headers"] = map[string]string{"Content-Type": r.header.Get("Content-Type")}
+		sent.BodyBase64, err = io.ReadAll(r.body)
+		sent.Headers = map[string]string{"Content-Type": r.header.Get("Content-Type")}
 	}
-	return c.try(trial)
+	if err != nil {
+		return err
+	}
+	return c.try(&apitypes.DryRunRequest{ObjectRequest: sent})
 }
 
 // replayCall makes one of the last calls again: as a try, or for real.
@@ -46,41 +49,42 @@ func replayCall(c *call) error {
 		if c.is("force") {
 			return cli.Usage("--force is for --live: a dry run changes nothing, so you can always run it again")
 		}
-		return c.try(map[string]any{"object_id": c.args[0], "repeat": c.args[1]})
+		return c.try(&apitypes.DryRunRequest{Replay: c.args[1]})
 	}
 	if c.text("draft") != "" || c.Flags().Changed("reply") {
 		return cli.Usage("--live calls the object for real, so neither --draft nor --reply can be given with it")
 	}
-	var t tried
-	err := c.answer(request{method: http.MethodPost, path: c.object + "/calls", json: map[string]any{"repeat": c.args[1], "again": c.is("force")}}, &t)
-	if f, ok := errors.AsType[*failure](err); ok && (f.Code == "already_replayed" || f.Code == "side_effects") {
-		f.Text += " Use --force for that."
+	var result apitypes.CallResult
+	sent := apitypes.CallRequest{Replay: c.args[1], Force: c.is("force")}
+	err := c.answer(request{method: http.MethodPost, path: c.object + "/calls", json: sent}, &result)
+	if f, ok := errors.AsType[*failure](err); ok && (f.body.Code == "already_replayed" || f.body.Code == "side_effects") {
+		f.body.Message += " Use --force for that."
 	}
-	if err != nil || t.Answer.Status == 0 {
+	if err != nil || c.text("output") == cli.JSON {
 		return err
 	}
-	return cmp.Or(c.printAnswer(&t), c.outcome(&t))
+	return cmp.Or(c.printResponse(&result.Response), responseError(&result.Response))
 }
 
-// try has the station try what trial says, with what the flags add.
-func (c *call) try(trial map[string]any) (err error) {
+// try completes a dry run request from the arguments and flags, sends it and prints the result.
+func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
+	sent.ObjectID = id.Object(c.args[0])
 	if file := c.text("draft"); file != "" {
-		if trial["draft"], err = c.script(file); err != nil {
+		sent.Draft, err = c.script(file)
+		if err != nil {
 			return err
 		}
 	}
 	replies, _ := c.Flags().GetStringArray("reply")
-	list := make([]map[string]any, len(replies))
-	for i, reply := range replies {
-		list[i] = replyOf(reply)
+	for _, reply := range replies {
+		sent.Replies = append(sent.Replies, replyOf(reply))
 	}
-	trial["replies"] = list
-	var t tried
-	if err := c.answer(request{method: http.MethodPost, path: "/api/try", json: trial}, &t); err != nil || t.Asks == nil && t.Answer.Status == 0 {
+	var t apitypes.DryRunResult
+	if err := c.answer(request{method: http.MethodPost, path: "/api/try", json: sent}, &t); err != nil || c.text("output") == cli.JSON {
 		return err
 	}
-	if t.Asks == nil {
-		if err := c.printAnswer(&t); err != nil {
+	if t.Response != nil {
+		if err := c.printResponse(t.Response); err != nil {
 			return err
 		}
 	}
@@ -88,9 +92,9 @@ func (c *call) try(trial map[string]any) (err error) {
 }
 
 // answer gives what the station answers. With -o json it prints that instead.
-func (c *call) answer(r request, t *tried) error {
+func (c *call) answer(r request, result any) error {
 	if c.text("output") != cli.JSON {
-		return c.do(r, t)
+		return c.do(r, result)
 	}
 	resp, err := c.open(r)
 	if err != nil {
@@ -100,40 +104,27 @@ func (c *call) answer(r request, t *tried) error {
 	return cli.PrintJSON(c.OutOrStdout(), resp.Body)
 }
 
-// replyOf reads [STATUS] BODY.
-func replyOf(text string) map[string]any {
-	reply := map[string]any{}
+// replyOf parses [STATUS] BODY.
+func replyOf(text string) apitypes.Reply {
+	var reply apitypes.Reply
 	status, body, _ := strings.Cut(text, " ")
 	if n, err := strconv.Atoi(status); err == nil && len(status) == 3 && n >= 100 {
-		reply["status"], text = n, body
+		reply.Status, text = n, body
 	}
-	if reply["body"] = text; json.Valid([]byte(text)) {
-		reply["body"] = json.RawMessage(text)
+	reply.Body = apitypes.Value(text)
+	if !json.Valid(reply.Body) {
+		reply.Body = encoded(text)
 	}
 	return reply
 }
 
-// tried is the station's answer.
-type tried struct {
-	Asks   *struct{ Method, URL, Body string }
-	Answer struct {
-		Status  int
-		Headers map[string]string
-		Body    string
-		Bytes   []byte `json:"body_base64"`
-	}
-	Omitted int
-
-	Log, State, Files, Jobs []object
-}
-
-// printAnswer shows what the object answers.
-func (c *call) printAnswer(t *tried) error {
+// printResponse prints the response of an object.
+func (c *call) printResponse(r *apitypes.ObjectResponse) error {
 	resp := &http.Response{
-		Proto: "HTTP/1.1", Status: strconv.Itoa(t.Answer.Status) + " " + http.StatusText(t.Answer.Status), StatusCode: t.Answer.Status,
+		Proto: "HTTP/1.1", Status: strconv.Itoa(r.Status) + " " + http.StatusText(r.Status), StatusCode: r.Status,
 		Header: http.Header{}, ContentLength: -1, Request: &http.Request{},
 	}
-	for name, value := range t.Answer.Headers {
+	for name, value := range r.Headers {
 		resp.Header.Set(name, value)
 	}
 	if c.is("include") {
@@ -141,51 +132,51 @@ func (c *call) printAnswer(t *tried) error {
 	} else {
 		fmt.Fprintln(c.OutOrStdout(), resp.Status)
 	}
-	body := slices.Concat([]byte(t.Answer.Body), t.Answer.Bytes)
+	body := r.BodyBase64
+	if r.Body != nil {
+		body = []byte(*r.Body)
+	}
 	if len(body) > 0 && !bytes.HasSuffix(body, []byte("\n")) {
 		body = append(body, '\n')
 	}
 	return c.printBody(resp, bytes.NewReader(body))
 }
 
-// printChanges shows what the call would have logged and changed.
-func (c *call) printChanges(t *tried) error {
+// printChanges prints what the call would have logged and changed.
+func (c *call) printChanges(t *apitypes.DryRunResult) error {
 	out := c.OutOrStdout()
-	others := slices.ContainsFunc(slices.Concat(t.Log, t.State, t.Files, t.Jobs), func(o object) bool { return cell("", o["object_id"]) != c.args[0] })
+	changes := changesOf(t)
+	own := id.Object(c.args[0])
+	others := slices.ContainsFunc(t.Log, func(e apitypes.LogEntry) bool { return e.ObjectID != own }) ||
+		slices.ContainsFunc(changes, func(row changeRow) bool { return row.object != own })
 	if len(t.Log) > 0 {
 		fmt.Fprintln(out, "\nIt would log:")
 		log := newEntries(c, others)
 		for _, e := range t.Log {
 			if !others {
-				delete(e, "object_id")
+				e.ObjectID = ""
 			}
 			if err := log.print(encoded(e)); err != nil {
 				return err
 			}
 		}
 	}
-	if t.Asks != nil { // the changes so far may be taken back
-		return c.outcome(t)
+	if t.PendingRequest != nil { // the script could still undo its changes
+		return dryRunError(t)
 	}
-	if len(t.State)+len(t.Files)+len(t.Jobs) == 0 {
+	if len(changes) == 0 {
 		fmt.Fprintln(out, "\nIt would change nothing.")
-		return c.outcome(t)
+		return dryRunError(t)
 	}
 	fmt.Fprintln(out, "\nIt would change:")
-	r := changesTable{Rows: cli.NewRows(c.Command, slices.Concat([]string{"what", "name", "before", "after"}, map[bool][]string{true: {"object"}}[others])...), others: others}
-	for _, o := range t.State {
-		r.add(o, "state", cell("", o["key"]), cell("value", o["before"]), cell("value", o["after"]))
+	columns := []string{"what", "name", "before", "after"}
+	if others {
+		columns = append(columns, "object")
 	}
-	for _, o := range t.Files {
-		r.add(o, "file", cell("", o["name"]), fileCell(o["before"]), fileCell(o["after"]))
-	}
-	for _, o := range t.Jobs {
-		due := cell("", o["due"])
-		if len(o["cancelled"]) > 0 {
-			r.add(o, "job", cell("", o["does"]), due, "")
-		} else {
-			r.add(o, "job", cell("", o["does"]), "", due)
-		}
+	r := cli.NewRows(c.Command, columns...)
+	for _, row := range changes {
+		cells := []string{row.kind, cmp.Or(row.name, "-"), cmp.Or(row.before, "-"), cmp.Or(row.after, "-"), string(row.object)}
+		r.Add(cells[:len(columns)]...)
 	}
 	if err := r.Flush(); err != nil {
 		return err
@@ -193,40 +184,52 @@ func (c *call) printChanges(t *tried) error {
 	if t.Omitted > 0 {
 		fmt.Fprintf(out, "and %d changes or log entries more\n", t.Omitted)
 	}
-	return c.outcome(t)
+	return dryRunError(t)
 }
 
-// outcome gives the error of a call that would have failed.
-func (c *call) outcome(t *tried) error {
-	if t.Asks != nil {
-		return cli.Exit(cli.Refused, fmt.Errorf("the dry run stopped where the script sends %s %s: supply the response with --reply '{…}'",
-			cli.Visible(t.Asks.Method, ""), cli.Visible(t.Asks.URL, "")))
-	}
-	if t.Answer.Status >= http.StatusBadRequest {
-		return cli.Exit(cli.Refused, fmt.Errorf("the object answered %d", t.Answer.Status))
-	}
-	return nil
+// changeRow is a row in the table of a dry run's changes.
+type changeRow struct {
+	object                    id.Object
+	kind, name, before, after string
 }
 
-type changesTable struct {
-	*cli.Rows
-	others bool // other objects would change, too
+func changesOf(t *apitypes.DryRunResult) (rows []changeRow) {
+	for _, k := range t.State {
+		rows = append(rows, changeRow{k.ObjectID, "state", k.Key, string(k.Before), string(k.After)})
+	}
+	for _, f := range t.Files {
+		rows = append(rows, changeRow{f.ObjectID, "file", f.Name, fileCell(f.Before), fileCell(f.After)})
+	}
+	for _, j := range t.Jobs {
+		before, after := "", j.Due.String()
+		if j.Cancelled {
+			before, after = after, before
+		}
+		rows = append(rows, changeRow{j.ObjectID, "job", j.Action, before, after})
+	}
+	return rows
 }
 
-func (t *changesTable) add(o object, cells ...string) {
-	for i := range cells {
-		cells[i] = cmp.Or(cells[i], "-")
-	}
-	if t.others {
-		cells = append(cells, cell("", o["object_id"]))
-	}
-	t.Add(cells...)
-}
-
-func fileCell(raw json.RawMessage) string {
-	var f struct{ Size json.Number }
-	if json.Unmarshal(raw, &f) != nil || f.Size == "" {
+func fileCell(f *apitypes.FileContent) string {
+	if f == nil {
 		return ""
 	}
-	return f.Size.String() + " bytes"
+	return fmt.Sprintf("%d bytes", f.Size)
+}
+
+// dryRunError returns an error if the dry run stopped early or the call would have failed.
+func dryRunError(t *apitypes.DryRunResult) error {
+	if r := t.PendingRequest; r != nil {
+		return cli.Exit(cli.Refused, fmt.Errorf("the dry run stopped where the script sends %s %s: supply the response with --reply '{…}'",
+			cli.Visible(r.Method, ""), cli.Visible(r.URL, "")))
+	}
+	return responseError(t.Response)
+}
+
+// responseError returns an error if an object responded with an error status.
+func responseError(r *apitypes.ObjectResponse) error {
+	if r != nil && r.Status >= http.StatusBadRequest {
+		return cli.Exit(cli.Refused, fmt.Errorf("the object answered %d", r.Status))
+	}
+	return nil
 }

@@ -144,11 +144,11 @@ function Headers({ headers }) {
 
 // Outcome shows a call that was tried, or made: answer, log, and changes if it was tried.
 export function Outcome({ id, call }) {
-  const { answer, log } = call;
+  const { response: answer, log } = call;
   const fault = faultOf(answer);
   const lines = call.state?.length + call.jobs?.length ? 12 : 24; // what the call would change is worth more
   return html`${answer && (fault?.line ? html`<${Fault} id=${id} fault=${fault} />` : html`<${Body} answer=${answer} lines=${lines} />`)}
-    ${answer?.body_cut && html`<p class="quiet">The rest of the answer is left out.</p>`}
+    ${answer?.body_truncated && html`<p class="quiet">The rest of the answer is left out.</p>`}
     ${call.state && answer && html`<${WouldChange} id=${id} tried=${call} />`}
     <${Part} title=${call.state ? 'Would log' : 'Logged'} of="entries" list=${log || []}>${(e, i) => html`<${Entry} key=${i} e=${e} object=${id} small />`}<//>
     ${answer && html`<${Headers} headers=${answer.headers} />`}`;

@@ -7,12 +7,12 @@ import { bytes, number } from './words.js';
 
 const most = 100; // keys and files that are shown of one change
 
-const addressOf = change => '/api/cluster/conflicts/' + encodeURIComponent(change.change_id);
+const addressOf = change => '/api/cluster/conflicts/' + encodeURIComponent(change.conflict_id);
 
 export function Aside({ all }) {
   // There can be new ones when a station is back and has copied what it missed.
-  const met = all.map(s => [s.station_id, s.is_active, s.is_copying, s.lag_seconds > 1]).join();
-  const [changes, error, again] = useLoad(() => ask('/api/cluster/conflicts').then(answer => answer.changes), [met]);
+  const met = all.map(s => [s.station_id, s.is_active, s.is_syncing, s.lag_seconds > 1]).join();
+  const [changes, error, again] = useLoad(() => ask('/api/cluster/conflicts').then(answer => answer.conflicts), [met]);
   if (error) return html`<${Failure} error=${error} again=${again} />`;
   if (!changes?.length) return null;
   return html`<section>
@@ -22,7 +22,7 @@ export function Aside({ all }) {
       <thead>
         <tr><th>Object</th><th class="wide">Made on</th><th><span class="hidden">Actions</span></th></tr>
       </thead>
-      <tbody>${changes.map(c => html`<${Change} key=${c.change_id} c=${c} done=${again} />`)}</tbody>
+      <tbody>${changes.map(c => html`<${Change} key=${c.conflict_id} c=${c} done=${again} />`)}</tbody>
     </table>
   </section>`;
 }
@@ -64,7 +64,7 @@ function Change({ c, done }) {
 }
 
 function Content({ c }) {
-  const [change, error, again] = useLoad(() => ask(addressOf(c)), [c.change_id]);
+  const [change, error, again] = useLoad(() => ask(addressOf(c)), [c.conflict_id]);
   if (error) return html`<${Failure} error=${error} again=${again} />`;
   if (!change) return null;
   const key = name => [name, 'state', { key: name }];
@@ -79,5 +79,5 @@ function Content({ c }) {
   return html`<dl>
       ${rows.slice(0, most).map(([[name, ...at], text]) => html`<dt><a href=${pageOf.object(c.object_id, ...at)}>${name}</a></dt><dd>${text}</dd>`)}
     </dl>
-    ${rows.length > most && html`<p class="quiet">and ${number(rows.length - most)} more: see station conflicts show ${c.change_id}</p>`}`;
+    ${rows.length > most && html`<p class="quiet">and ${number(rows.length - most)} more: see station conflicts show ${c.conflict_id}</p>`}`;
 }

@@ -26,7 +26,7 @@ function useCalls(id) {
         error => over || setState(([old]) => [old, error]),
       );
     const end = follow(event => {
-      const now = event.figures && JSON.stringify(event.figures.total);
+      const now = event.stats && JSON.stringify(event.stats.total);
       if (event.reset || (now && now !== seen)) load();
       seen = now || seen;
     });
@@ -58,7 +58,7 @@ function Call({ id, call }) {
   const [open, setOpen] = useState(false);
   const fault = call.error && placed(call.error);
   return html`<tr class=${open ? 'open' : ''}>
-      <td><time datetime=${call.began} title=${new Date(call.began).toLocaleString()}>${clock(call.began)}</time></td>
+      <td><time datetime=${call.started_at} title=${new Date(call.started_at).toLocaleString()}>${clock(call.started_at)}</time></td>
       <th scope="row"><button class="link" aria-expanded=${open} onClick=${() => setOpen(!open)}><b>${call.method}</b> ${call.path}</button></th>
       <td><span class=${toneOf(call.status)}>${call.status}</span></td>
       <td class="num wide">${took(call.duration_ms)}</td>
@@ -66,9 +66,9 @@ function Call({ id, call }) {
       <td class="wide">${call.source_version && 'v' + call.source_version}</td>
       <td class="fill">${fault && html`<${Fault} id=${id} fault=${fault} />`}</td>
       <td class="act">
-        ${call.repeated_as && html`<small>repeated</small>`}
+        ${call.replayed_as && html`<small>repeated</small>`}
         ${call.replay_warning && html`<small class="warn" title=${call.replay_warning}>side effects</small>`}
-        ${call.repeatable && html`<button onClick=${() => repeatCall(id, call)}>Repeat</button>`}
+        ${call.replayable && html`<button onClick=${() => repeatCall(id, call)}>Repeat</button>`}
       </td>
     </tr>
     ${open && html`<tr class="inside"><td colspan="8"><${Details} id=${id} call=${call} /></td></tr>`}`;
@@ -97,11 +97,11 @@ function Details({ id, call }) {
   if (error) return html`<${Failure} error=${error} />`;
   if (!details) return html`<${Waiting} />`;
   const { log } = details;
-  const { repeated_as, not_repeatable, replay_warning } = call;
+  const { replayed_as, replay_error, replay_warning } = call;
   return html`<div class="details">
-    ${repeated_as && html`<p>It was repeated for real. <a href=${pageOf.logs({ request_id: repeated_as })}>See what that logged</a></p>`}
+    ${replayed_as && html`<p>It was repeated for real. <a href=${pageOf.logs({ request_id: replayed_as })}>See what that logged</a></p>`}
     ${replay_warning && html`<p class="warn">${replay_warning}</p>`}
-    ${not_repeatable && html`<p class="quiet">It cannot be replayed: ${not_repeatable}</p>`}
+    ${replay_error && html`<p class="quiet">It cannot be replayed: ${replay_error}</p>`}
     <${Sent} call=${details.call} />
     <h2>Log</h2>
     ${log.length ? html`<ul class="entries">${log.map(e => html`<${Entry} key=${e.entry_id} e=${e} object=${id} small />`)}</ul>` : html`<p class="quiet">The call logged nothing.</p>`}

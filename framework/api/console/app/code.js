@@ -172,7 +172,7 @@ function useSaveKey(save) {
 
 // mistakeOfFile is why an object has no version yet: its file does not load.
 function mistakeOfFile(meta, live) {
-  const trouble = !live.version && meta?.trouble;
+  const trouble = !live.version && meta?.source_error;
   return trouble?.line ? { message: trouble.message, line: trouble.line, of: live.source } : null;
 }
 

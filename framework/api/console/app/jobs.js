@@ -43,12 +43,12 @@ const once = act => event => event.detail < 2 && act();
 const Due = ({ t }) => html`<time datetime=${t} title=${new Date(t).toLocaleString()}>${ahead(t)}</time>`;
 
 // titleOf says what a job does if nobody has given it a name.
-const titleOf = ({ name, does }) => (isMadeID(name) ? does : name);
+const titleOf = ({ name, action }) => (isMadeID(name) ? action : name);
 
 const tones = { failed: 'err', running: 'ok', waiting: '' };
 
 function Job({ id, job, isSchedule }) {
-  const { name, does, state, due, failures, error, payload } = job;
+  const { name, action, state, due, failures, error, payload } = job;
   const title = titleOf(job);
   const [open, setOpen] = useState(false);
   const isFailed = state === 'failed';
@@ -73,7 +73,7 @@ function Job({ id, job, isSchedule }) {
     ${
       open &&
       html`<tr class="inside"><td colspan="5">
-        <p class="quiet">${title === name ? does : name}, due ${new Date(due).toLocaleString()}</p>
+        <p class="quiet">${title === name ? action : name}, due ${new Date(due).toLocaleString()}</p>
         ${error && html`<p class="err">${error}</p>`}
         ${payload !== undefined && html`<${Json} value=${payload} />`}
       </td></tr>`
@@ -84,9 +84,9 @@ const Run = ({ run }) =>
   html`<tr>
     <th scope="row">${titleOf(run)}</th>
     <td><span class=${run.error ? 'err' : 'ok'}>${run.error ? 'failed' : 'done'}</span></td>
-    <td><${Time} t=${run.began} /></td>
+    <td><${Time} t=${run.started_at} /></td>
     <td class="fill">${run.error && withoutPlace(run.error)}</td>
-    <td class="act">${took(run.duration_seconds * 1000)} <a href=${pageOf.logs({ request_id: run.request_id })}>Log</a></td>
+    <td class="act">${took(run.duration_ms)} <a href=${pageOf.logs({ request_id: run.request_id })}>Log</a></td>
   </tr>`;
 
 const example = `schedule.after(3600, "remind", { to = "ann" }) -- in a handler: once, in an hour
@@ -103,7 +103,7 @@ const NoJobs = () =>
 
 // Stopped says why no job runs, and lets an imported object begin.
 function Stopped({ id, jobs }) {
-  const why = jobs.no_jobs || (jobs.state === 'stopped' && jobs.error);
+  const why = jobs.disabled_reason || (jobs.state === 'stopped' && jobs.error);
   if (!why) return null;
   return html`<div class="banner row">
     <span class="grow">${why}</span>
@@ -132,10 +132,10 @@ function List({ id, schedules }) {
   };
   return html`<div class="jobs scroll" tabindex="-1" ref=${box}>
     <${Stopped} id=${id} jobs=${jobs} />
-    ${!sorted.length && !jobs.ended.length && html`<${NoJobs} />`}
+    ${!sorted.length && !jobs.recent_runs.length && html`<${NoJobs} />`}
     ${part('Jobs', false)}${part('Schedules', true)}
-    ${jobs.jobs_cut && html`<p class="pad quiet">Only the first 1,000 waiting and the first 1,000 failed jobs are shown.</p>`}
-    ${jobs.ended.length > 0 && html`<${Table} title="Last runs">${jobs.ended.map(run => html`<${Run} key=${run.request_id + run.began} run=${run} />`)}<//>`}
+    ${jobs.jobs_truncated && html`<p class="pad quiet">Only the first 1,000 waiting and the first 1,000 failed jobs are shown.</p>`}
+    ${jobs.recent_runs.length > 0 && html`<${Table} title="Last runs">${jobs.recent_runs.map(run => html`<${Run} key=${run.request_id + run.started_at} run=${run} />`)}<//>`}
   </div>`;
 }
 

@@ -61,7 +61,7 @@ export function ObjectPage({ id, tab, rest }) {
       </nav>
     </header>
     <div class="part" hidden=${tries && isPhone.value}>
-      ${meta?.trouble && html`<${Trouble} id=${id} trouble=${meta.trouble} />`}
+      ${meta?.source_error && html`<${Trouble} id=${id} trouble=${meta.source_error} />`}
       <${Part} id=${id} rest=${rest} path=${path} fresh=${fresh} meta=${meta} onSaved=${again} />
     </div>
     ${tries && html`<${Handle} panel="try" label="Width of the panel" right /><div class="beside" onClick=${e => e.target.closest('a') && showParts()}><${Try} id=${id} meta=${meta} /></div>`}
@@ -78,7 +78,7 @@ function Tab({ id, name, isHere }) {
   return html`<a ref=${link} href=${pageOf.object(id, name)} aria-current=${isHere ? 'page' : null} onClick=${showParts}>
     ${parts[name][0]}
     ${errors > 0 && html`<b title="${errors} errors in the last hour">${number(errors)}</b>`}
-    ${trouble && html`<b title=${trouble.problem}>!</b>`}
+    ${trouble && html`<b title=${trouble.message}>!</b>`}
   </a>`;
 }
 

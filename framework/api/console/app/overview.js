@@ -22,14 +22,14 @@ const mostReasons = 3; // that are shown at once: the charts have to be on the s
 
 function Verdict() {
   const [all, setAll] = useState(false);
-  const { state, sentence, reasons, others } = summary.value;
-  const shown = all ? reasons : reasons.slice(0, mostReasons);
-  const more = reasons.length - mostReasons + others;
+  const { state, message, problems, omitted } = summary.value;
+  const shown = all ? problems : problems.slice(0, mostReasons);
+  const more = problems.length - mostReasons + omitted;
   return html`<header class="verdict ${tones[state]} ${all ? 'all' : ''}">
-    <h1>${sentence}</h1>
+    <h1>${message}</h1>
     <ul>
       ${shown.map(reason => html`<${Reason} key=${reason.kind + (reason.object_id || reason.station_id)} reason=${reason} />`)}
-      ${all && others > 0 && html`<li>${number(others)} more, which the station does not list</li>`}
+      ${all && omitted > 0 && html`<li>${number(omitted)} more, which the station does not list</li>`}
     </ul>
     ${more > 0 && html`<button class="link more" aria-expanded=${all} onClick=${() => setAll(!all)}>${all ? 'Show less' : `Show ${number(more)} more`}</button>`}
   </header>`;
@@ -39,7 +39,7 @@ const saysNoTime = ({ kind, since }) => since && kind !== 'past_errors' && kind 
 
 const Reason = ({ reason }) =>
   html`<li class=${tones[reason.state]}>
-    <a href=${where(reason)} title=${reason.problem}>${reason.problem}</a> ${saysNoTime(reason) && html`<small>since ${moment(reason.since)}</small>`}
+    <a href=${where(reason)} title=${reason.message}>${reason.message}</a> ${saysNoTime(reason) && html`<small>since ${moment(reason.since)}</small>`}
   </li>`;
 
 const tookIfCalled = ms => (ms ? took(ms) : '–'); // a minute without calls has no duration
@@ -116,7 +116,7 @@ function Row({ o }) {
     <td class="num ${o.errors ? 'err' : ''}" data-unit=${o.errors === 1 ? 'error' : 'errors'}>${number(o.errors)}</td>
     <td class="num" data-unit=${o.calls === 1 ? 'call' : 'calls'}>${number(o.calls)}</td>
     <td class="num wide">${took(o.p95_ms)}</td>
-    <td class="last">${o.last_error && html`<${LastError} id=${id} time=${o.last_error} />`}</td>
+    <td class="last">${o.last_error_at && html`<${LastError} id=${id} time=${o.last_error_at} />`}</td>
   </tr>`;
 }
 

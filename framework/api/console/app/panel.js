@@ -31,7 +31,7 @@ function Follows() {
 function Subject({ subject: { call, job }, end }) {
   return html`<div class="subject">
     <p>
-      ${call ? html`<b>${call.method} ${call.path}</b> of ${clock(call.began)}` : html`The job <b>${job}</b>`}
+      ${call ? html`<b>${call.method} ${call.path}</b> of ${clock(call.started_at)}` : html`The job <b>${job}</b>`}
       ${call?.body && html`<code>${call.body.slice(0, 500)}</code>`}
     </p>
     ${end}
@@ -48,12 +48,12 @@ function Result({ id, trial, what, onReply }) {
   const { call, error, isReal } = done;
   const head = error
     ? html`<${Fault} id=${id} fault=${{ message: withoutPlace(error.message), line: error.line }} />`
-    : html`${call.answer ? html`<${Status} is=${call.answer.status} />` : call.asks && html`<b>Waits for a server</b>`}<span>${took(call.duration_ms)}</span><span>${isReal ? 'for real' : what}</span>`;
+    : html`${call.response ? html`<${Status} is=${call.response.status} />` : call.pending_request && html`<b>Waits for a server</b>`}<span>${took(call.duration_ms)}</span><span>${isReal ? 'for real' : what}</span>`;
   return html`<header aria-live="polite">${head}<span class="grow" />${!isReal && html`<${Follows} />`}</header>
     ${call?.message && html`<p>${call.message}</p>`}
     ${call?.noLog && html`<p class="warn">The call was made, but its log cannot be read: ${call.noLog}</p>`}
     ${call && html`<div class=${old || error ? 'old' : ''}><${Outcome} id=${id} call=${call} /></div>`}
-    ${call?.asks && !error && html`<${Reply} key=${call.asks.url} asks=${call.asks} onReply=${onReply} />`}`;
+    ${call?.pending_request && !error && html`<${Reply} key=${call.pending_request.url} asks=${call.pending_request} onReply=${onReply} />`}`;
 }
 
 // nameOfReal says what the second button does. The live version answers real calls, which it says where there is a draft.
@@ -103,7 +103,7 @@ function useRequest(id, meta, draft, onOther) {
 // whatOf says what is tried, as POST /api/try takes it.
 function whatOf(subject, request) {
   if (!subject) return asSent(request);
-  return subject.call ? { repeat: subject.call.call_id } : { job: subject.job };
+  return subject.call ? { replay: subject.call.call_id } : { job: subject.job };
 }
 
 function makeReal(id, subject, request) {

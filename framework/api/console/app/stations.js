@@ -47,7 +47,7 @@ const words = {
   cpu: 'busy',
 };
 
-const reasonsOf = s => (summary.value?.reasons || []).filter(r => r.station_id === s.station_id && !r.object_id);
+const reasonsOf = s => (summary.value?.problems || []).filter(r => r.station_id === s.station_id && !r.object_id);
 
 // stateOf gives a tone and a few words.
 function stateOf(s, all) {
@@ -58,7 +58,7 @@ function stateOf(s, all) {
     const left = s.homes + all.reduce((sum, other) => sum + other.taking_over, 0); // these need its copy until they run
     return left ? ['warn', `draining, ${number(left)} left`] : ['', 'drained: you can stop it'];
   }
-  if (s.is_copying) return ['warn', 'copies the data'];
+  if (s.is_syncing) return ['warn', 'copies the data'];
   if (reason) return ['warn', words[reason.kind]];
   if (s.lag_seconds > 1) return ['warn', 'behind'];
   if (s.metrics.cpu_percent >= 95) return ['warn', 'busy'];
@@ -68,7 +68,7 @@ function stateOf(s, all) {
 const State = ({ s, all }) => {
   const [tone, text] = stateOf(s, all);
   return html`<span class="state ${tone}">${text}</span>
-    ${reasonsOf(s).map(r => html`<p key=${r.kind} class="why">${r.problem}</p>`)}`;
+    ${reasonsOf(s).map(r => html`<p key=${r.kind} class="why">${r.message}</p>`)}`;
 };
 
 const percent = n => `${Math.round(n)} %`;

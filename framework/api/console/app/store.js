@@ -20,7 +20,7 @@ export const byID = computed(() => new Map(objects.value?.map(o => [o.object_id,
 // troubles has the reasons of the summary that name an object, by its id.
 export const troubles = computed(() => {
   const found = new Map();
-  for (const reason of summary.value?.reasons || []) {
+  for (const reason of summary.value?.problems || []) {
     if (!reason.object_id) continue;
     if (!found.has(reason.object_id)) found.set(reason.object_id, []);
     found.get(reason.object_id).push(reason);
@@ -99,7 +99,7 @@ export function begin() {
     if (event.objects && late) late.push(...event.objects);
     else if (event.objects && objects.value) change(event.objects);
     if (event.stations) stations.value = event.stations;
-    if (event.figures) figures.value = event.figures;
+    if (event.stats) figures.value = event.stats;
     if (event.summary) summary.value = event.summary;
   });
   setInterval(() => {

@@ -81,7 +81,7 @@ export async function repeatForReal(id, call) {
     'Repeat',
   );
   if (!yes) return null;
-  const repeat = again => timed(() => send(object(id, '/calls'), 'POST', { repeat: call.call_id, again }));
+  const repeat = force => timed(() => send(object(id, '/calls'), 'POST', { replay: call.call_id, force }));
   try {
     return await repeat(false);
   } catch (error) {
@@ -95,5 +95,5 @@ export async function repeatForReal(id, call) {
 // runJob lets a job run now.
 export async function runJob(id, name) {
   const { run, message } = await send(object(id, '/jobs'), 'POST', { action: 'run', name });
-  return run ? withLog({ message, duration_ms: run.duration_seconds * 1000 }, run.request_id) : { message };
+  return run ? withLog({ message, duration_ms: run.duration_ms }, run.request_id) : { message };
 }
