@@ -89,7 +89,7 @@ func (a *shared) storeFile(ctx context.Context, f model.FileChange, r io.Reader)
 	if err := storage.CheckMediaType(f.Type); err != nil {
 		return storage.File{}, false, err
 	}
-	incarnation, err := a.Kernel.TakesFile(ctx, f)
+	incarnation, err := a.editor().CheckFile(ctx, f)
 	if err != nil {
 		return storage.File{}, false, err
 	}
@@ -97,7 +97,7 @@ func (a *shared) storeFile(ctx context.Context, f model.FileChange, r io.Reader)
 	if err != nil {
 		return storage.File{}, false, err
 	}
-	return a.Kernel.PutFile(ctx, f, incarnation, u)
+	return a.editor().PutFile(ctx, f, incarnation, u)
 }
 
 // removeFile deletes a file, in a commit of its own.
@@ -105,7 +105,7 @@ func (a *shared) removeFile(ctx context.Context, d model.FileChange) error {
 	if err := storage.CheckFileName(d.Name); err != nil {
 		return err
 	}
-	return a.Kernel.DeleteFile(ctx, d)
+	return a.editor().DeleteFile(ctx, d)
 }
 
 // stageFile stores an upload for a later commit. The object need not exist yet. Errors include errs.TooLarge.
@@ -124,7 +124,7 @@ func (a *shared) storeFolder(ctx context.Context, f model.FolderChange, next nex
 		return 0, 0, errs.New(errs.Invalid, "bad_file_name", "%q is no folder for files; write it like app/, with a slash at its end.",
 			textutil.Clip(f.Folder, storage.MaxFileName))
 	}
-	incarnation, err := a.Kernel.TakesFolder(ctx, f)
+	incarnation, err := a.editor().CheckFolder(ctx, f)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -133,10 +133,10 @@ func (a *shared) storeFolder(ctx context.Context, f model.FolderChange, next nex
 		err = errs.New(errs.Invalid, "bad_archive", "No file came for the folder %q; nothing was changed.", f.Folder)
 	}
 	if err != nil {
-		a.Kernel.DropFiles(f.Object, files)
+		a.editor().DiscardFiles(f.Object, files)
 		return 0, 0, err
 	}
-	deleted, err = a.Kernel.PutFolder(ctx, f, incarnation, files)
+	deleted, err = a.editor().PutFolder(ctx, f, incarnation, files)
 	return len(files), deleted, err
 }
 

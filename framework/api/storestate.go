@@ -4,6 +4,7 @@ import (
 	"context"
 	"unicode/utf8"
 
+	"github.com/dbbasic/station/framework/dataedit"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
@@ -25,7 +26,7 @@ func (a *shared) storeValue(ctx context.Context, s model.StateChange) (hash stri
 	if s.Value, err = luahost.StateValue(s.Value, limits); err != nil {
 		return "", err
 	}
-	return storage.Hash(s.Value), a.Kernel.SetState(ctx, s)
+	return storage.Hash(s.Value), a.editor().SetState(ctx, s)
 }
 
 // removeValue deletes a state key, in a commit of its own.
@@ -33,7 +34,7 @@ func (a *shared) removeValue(ctx context.Context, d model.StateChange) error {
 	if err := checkKey(d.Key, storage.MaxKey); err != nil {
 		return err
 	}
-	return a.Kernel.DeleteState(ctx, d)
+	return a.editor().DeleteState(ctx, d)
 }
 
 // checkKey returns an error unless key is a valid state key of at most limit bytes.
@@ -46,3 +47,5 @@ func checkKey(key string, limit int) error {
 	}
 	return nil
 }
+
+func (a *shared) editor() dataedit.Editor { return dataedit.Editor{Kernel: a.Kernel} }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 )
 
@@ -199,7 +200,7 @@ func (tx *transaction) takeTurn(due time.Time, writes bool) (err error) {
 	o.left(a)
 	tx.aside, tx.stale = nil, o.version != a.at
 	if tx.stale {
-		tx.lost = o.life() != LifeOf(a.own.info.Incarnation) || a.seen != nil && a.seen.refused()
+		tx.lost = o.life() != lineage.IncarnationOf(a.own.info.Incarnation) || a.seen != nil && a.seen.refused()
 		o.closeVM(a.vm)
 		return nil
 	}

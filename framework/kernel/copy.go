@@ -6,101 +6,28 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
-	"github.com/dbbasic/station/sdk/storage/archive"
 )
-
-// Tip says how far a copy of an object is.
-type Tip struct {
-	Position lineage.Position `json:"position"`      // 0 for a copy that has nothing, or not all up to a commit
-	Stamp    hlc.Time         `json:"stamp"`         // the highest one of its keys and files, deleted ones too
-	Entry    id.Entry         `json:"entry"`         // the last one of its log
-	Life     uint64           `json:"life"`          // see LifeOf
-	Runs     string           `json:"runs"`          // that made it, see line.ParseRuns
-	Due      uint64           `json:"due,omitempty"` // see storage.Commit
-
-	// Of a Part that is not the last one:
-	Key   string   `json:"key,omitempty"`   // of the keys with Stamp the copy has those up to this one; empty for all
-	Log   string   `json:"log,omitempty"`   // the place behind Entry in the log of the station that gave the Part
-	Began hlc.Time `json:"began,omitempty"` // the Stamp of the object when the copy got its first keys; 0 before
-}
-
-// Misses reports whether a copy may have keys or files that were deleted since, and cannot hear of that
-// any more: the object has forgotten the deletions up to a stamp. The copy has to begin anew.
-func (t Tip) Misses(forgotten hlc.Time) bool {
-	known := t.Began
-	if t.Position > 0 {
-		known = t.Stamp
-	}
-	return known > 0 && forgotten > known
-}
-
-// nothing is stored as the position of an object without data, and of a copy that is not whole: 0
-// is what objects have that were imported, or stored by a station that knew no positions. So the
-// first commit of a line has the number 2.
-const nothing = 1
-
-// PositionOf gives the position of a copy from what storage says of it.
-func PositionOf(o storage.ObjectInfo) lineage.Position {
-	switch {
-	case o.Position == nothing || o.Sequence == 0:
-		return 0
-	case o.Position == 0:
-		return lineage.At(0, nothing+o.Sequence)
-	}
-	return lineage.Position(o.Position)
-}
-
-// PlaceOf gives the place of a copy from what storage says of it.
-func PlaceOf(o storage.ObjectInfo) lineage.CommitID { return lineage.CommitIDAt(PositionOf(o), o.Runs) }
-
-// Place is that of the copy's last commit.
-func (t Tip) Place() lineage.CommitID { return lineage.CommitIDAt(t.Position, t.Runs) }
-
-// Copy is what the rules of package line need to know.
-func (t Tip) Copy() lineage.Replica {
-	c := lineage.Replica{Position: t.Position, Stamp: t.Stamp, Sessions: lineage.ParseSessions(t.Runs, t.Position)}
-	if t.Entry != (id.Entry{}) {
-		c.Entry = t.Entry.String()
-	}
-	return c
-}
 
 // position gives the one that a commit of this station is stored with. What brings no data is no
 // part of the line.
 func (l *live) position(c *storage.Commit, epoch uint64) uint64 {
-	at := PositionOf(l.info)
+	at := lineage.PositionOf(l.info)
 	if hasData(c) {
-		at = lineage.At(max(at.Epoch(), epoch), max(at.Number(), nothing)+1)
+		at = lineage.At(max(at.Epoch(), epoch), max(at.Number(), lineage.NoData)+1)
 	}
-	return max(uint64(at), nothing)
+	return max(uint64(at), lineage.NoData)
 }
 
 func hasData(c *storage.Commit) bool { return len(c.State)+len(c.Entries)+len(c.Files) > 0 }
 
-// lifeBits are those of an incarnation that count the lives of an object. The bits above count how
-// often this station's copy was reset: storage forgets what it has at both.
-const lifeBits = 32
-
-// LifeOf gives the number of an object's life, from 1, of an incarnation as storage has it.
-func LifeOf(incarnation uint64) uint64 { return max(incarnation&(1<<lifeBits-1), 1) }
-
-// After says from where an import goes on that takes the place of a deleted object. That one is in a life, and the line of the import
-// begins with an epoch, which is 0 on a station on its own.
-func After(deleted storage.ObjectInfo, life, epoch uint64) archive.After {
-	a := archive.After{Incarnation: (deleted.Incarnation>>lifeBits+1)<<lifeBits | life, Sequence: deleted.Sequence, Head: deleted.Head}
-	if epoch > 0 {
-		a.Position = uint64(lineage.At(epoch, nothing+1))
-	}
-	return a
-}
-
 // Tip says how far this station's copy of an object is, once all of that is durable.
-func (d *Dispatcher) Tip(ctx context.Context, name id.Object) (tip Tip, err error) {
+func (d *Dispatcher) Tip(ctx context.Context, name id.Object) (tip lineage.Tip, err error) {
 	err = d.onSource(ctx, name, func(ctx context.Context, o *object) (_ *pending, err error) {
 		tip, err = o.tip(ctx)
 		return nil, err
@@ -108,12 +35,12 @@ func (d *Dispatcher) Tip(ctx context.Context, name id.Object) (tip Tip, err erro
 	return tip, err
 }
 
-func (o *object) tip(ctx context.Context) (Tip, error) {
+func (o *object) tip(ctx context.Context) (lineage.Tip, error) {
 	if err := o.latest.acknowledged(ctx); err != nil {
-		return Tip{}, err
+		return lineage.Tip{}, err
 	}
 	l := o.live
-	t := Tip{Position: PositionOf(l.info), Stamp: l.highest(), Life: LifeOf(l.info.Incarnation), Runs: l.info.Runs, Due: l.info.Due}
+	t := lineage.Tip{Position: lineage.PositionOf(l.info), Stamp: l.highest(), Incarnation: lineage.IncarnationOf(l.info.Incarnation), Sessions: l.info.Runs, Due: l.info.Due}
 	last, err := o.d.Options.Store.Logs(ctx, storage.LogsQuery{Object: o.id, Limit: 1})
 	if len(last.Entries) > 0 {
 		t.Entry = last.Entries[0].ID
@@ -131,7 +58,7 @@ func (d *Dispatcher) Store(ctx context.Context, name id.Object, before lineage.C
 		if o.isOpen() {
 			return nil, notACopy(name)
 		}
-		if at := PlaceOf(o.live.info); at != before || lineage.Position(c.Position) < at.Position {
+		if at := lineage.CommitIDOf(o.live.info); at != before || lineage.Position(c.Position) < at.Position {
 			return nil, errs.New(errs.OutOfSequence, "", "The replica of %q is at %v: a commit from %v to %v cannot follow.",
 				name, at, before, lineage.Position(c.Position))
 		}
@@ -148,7 +75,7 @@ func (o *object) store(ctx context.Context, c storage.Commit) (*pending, error) 
 	}
 	l := o.live
 	c.Object, c.Version, c.Working = o.id, nil, 0
-	c.Incarnation, c.Sequence, c.Position = max(l.info.Incarnation, 1), l.info.Sequence+1, max(c.Position, nothing)
+	c.Incarnation, c.Sequence, c.Position = max(l.info.Incarnation, 1), l.info.Sequence+1, max(c.Position, lineage.NoData)
 	var err error
 	if c.State, err = l.missing(c.State); err != nil {
 		return nil, err
@@ -233,7 +160,7 @@ func (d *Dispatcher) stamp() hlc.Stamp {
 // versions reads all source versions of an object, oldest first.
 func (o *object) versions(ctx context.Context) (all []storage.Version, err error) {
 	var missing error
-	err = EachVersion(ctx, o.d.Options.Store, o.id, func(v *storage.Version) bool {
+	err = model.EachVersion(ctx, o.d.Options.Store, o.id, func(v *storage.Version) bool {
 		var whole storage.Version
 		whole, missing = o.d.Options.Store.Version(ctx, o.id, v.Number)
 		all = append(all, whole)
@@ -248,7 +175,7 @@ func (l *live) reset(name id.Object, stamp hlc.Stamp, versions []storage.Version
 	commits := make([]storage.Commit, max(len(versions), 1))
 	for i := range commits {
 		commits[i] = storage.Commit{
-			Object: name, Incarnation: max(l.info.Incarnation, 1) + 1<<lifeBits, Sequence: l.info.Sequence + 1 + uint64(i), Stamp: stamp, Position: nothing,
+			Object: name, Incarnation: lineage.NextReset(l.info.Incarnation), Sequence: l.info.Sequence + 1 + uint64(i), Stamp: stamp, Position: lineage.NoData,
 		}
 		if len(versions) > 0 {
 			commits[i].Version = &versions[i]

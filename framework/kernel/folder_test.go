@@ -16,7 +16,7 @@ import (
 // writeFolder puts a folder as the kernel does. Each file is "name=content".
 func (s *station) writeFolder(t *testing.T, f model.FolderChange, files ...string) (deleted int, err error) {
 	t.Helper()
-	life, err := s.TakesFolder(t.Context(), f)
+	life, err := s.CheckFolder(t.Context(), f)
 	if err != nil {
 		return 0, err
 	}
@@ -96,7 +96,7 @@ func TestFolderThatIsRefused(t *testing.T) {
 	}
 
 	app.IfAbsent = false
-	life, err := s.TakesFolder(t.Context(), app)
+	life, err := s.CheckFolder(t.Context(), app)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -128,7 +128,7 @@ func TestForgetInCluster(t *testing.T) {
 	home.commits()
 	home.log(t, "q")
 	for _, c := range home.commits() {
-		if err := near.Store(t.Context(), "q", near.tip(t, "q").Place(), c); err != nil {
+		if err := near.Store(t.Context(), "q", near.tip(t, "q").CommitID(), c); err != nil {
 			t.Fatal(err)
 		}
 	}

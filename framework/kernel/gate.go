@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -72,14 +73,14 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 // Yield stops an object for another station, and says how far it came. From now on its calls are
 // errs.Unavailable (object_moving), those that wait too, until Open is called. It returns once what
 // runs has ended and is durable, or else with an error when ctx ends; the object stays stopped then.
-func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (Tip, error) {
+func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, error) {
 	for _, t := range d.shut(name) {
 		t.err = moves(name)
 		t.unlink()
 		close(t.ended)
 	}
 	if err := d.awaitUnlocked(ctx, name); err != nil {
-		return Tip{}, err
+		return lineage.Tip{}, err
 	}
 	return d.Tip(ctx, name)
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/dbbasic/station/framework/dataedit"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -86,6 +87,7 @@ type station struct {
 	*kernel.Dispatcher
 	*observe.Monitor
 	scheduler.Queue
+	dataedit.Editor
 	disk *disk
 }
 
@@ -117,6 +119,7 @@ func newStationWith(t *testing.T, m *storagetest.Memory, o kernel.Options) *stat
 	o.Observer = monitor
 	s := &station{disk: d, Monitor: monitor, Dispatcher: kernel.New(o)}
 	s.Queue = scheduler.Queue{Kernel: s.Dispatcher}
+	s.Editor = dataedit.Editor{Kernel: s.Dispatcher}
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()

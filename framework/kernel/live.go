@@ -5,6 +5,7 @@ import (
 
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
@@ -94,7 +95,7 @@ func (l *live) build(station id.Station, at hlc.Time, epoch uint64, tx *transact
 	c.Files = l.fileChanges(tx, stamp)
 	c.Position = l.position(&c, epoch)
 	if tx.ends {
-		c.Incarnation, c.Position = c.Incarnation+1, nothing
+		c.Incarnation, c.Position = c.Incarnation+1, lineage.NoData
 		c.Due = 0
 	}
 	return c

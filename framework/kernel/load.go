@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -74,4 +75,16 @@ func (o *object) backlog() Backlog {
 		b.Calls++
 	}
 	return b
+}
+
+// Status says what an object does now, past its mailbox.
+func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
+	o, err := d.inService(name)
+	if err != nil {
+		return model.Status{}, err
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	// Nobody works for an object that is not busy, so its state may be looked at.
+	return model.Status{Running: o.busy || o.waiting+o.running > 0, Queued: len(o.queue), Warm: o.busy || o.live != nil, Twice: int(o.repeated.Load())}, nil
 }

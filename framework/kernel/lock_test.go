@@ -132,7 +132,7 @@ func TestWritersWaitForTheLock(t *testing.T) {
 			return s.SetState(t.Context(), model.StateChange{Object: "shop", Key: "count", Value: []byte("10")})
 		})
 		job := background(func() error {
-			_, err := s.Invoke(t.Context(), kernel.JobCall("shop", "r", &due[0], func() {}))
+			_, err := s.Invoke(t.Context(), model.JobCall("shop", "r", &due[0], func() {}))
 			return err
 		})
 		last := s.start("shop", "POST")

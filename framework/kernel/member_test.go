@@ -72,7 +72,7 @@ func (m *member) change(t fataler, object id.Object, ops, value string) {
 	}
 }
 
-func (m *member) tip(t fataler, object id.Object) kernel.Tip {
+func (m *member) tip(t fataler, object id.Object) lineage.Tip {
 	t.Helper()
 	tip, err := m.Tip(context.Background(), object)
 	if err != nil {
@@ -131,13 +131,13 @@ func (m *member) pull(t fataler, object id.Object, from *member, most int, meanw
 	t.Helper()
 	ctx := context.Background()
 	at := m.tip(t, object)
-	reset := at.Position == 0 && at != kernel.Tip{Life: at.Life}
+	reset := at.Position == 0 && at != lineage.Tip{Incarnation: at.Incarnation}
 	for {
 		if reset {
 			if err := m.Reset(ctx, object); err != nil {
 				t.Fatalf("Reset: %v", err)
 			}
-			at, reset = kernel.Tip{}, false
+			at, reset = lineage.Tip{}, false
 		}
 		p, err := from.Part(ctx, object, at, most)
 		if err != nil {
@@ -149,9 +149,9 @@ func (m *member) pull(t fataler, object id.Object, from *member, most int, meanw
 		}
 		c := storage.Commit{State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from.Station}}
 		if !p.Large {
-			c.Position, c.Runs, c.Forget, c.Files = uint64(p.To.Position), p.To.Runs, p.Forgotten, m.fetch(t, object, from, p.Files)
+			c.Position, c.Runs, c.Forget, c.Files = uint64(p.To.Position), p.To.Sessions, p.Forgotten, m.fetch(t, object, from, p.Files)
 		}
-		if err := m.Store(ctx, object, at.Place(), c); err != nil {
+		if err := m.Store(ctx, object, at.CommitID(), c); err != nil {
 			t.Fatalf("Store: %v", err)
 		}
 		if !p.Large {
@@ -169,7 +169,7 @@ func (m *member) print(t fataler, object id.Object) string {
 	if err != nil {
 		t.Fatalf("Load: %v", err)
 	}
-	b := []string{kernel.PositionOf(o.ObjectInfo).String()}
+	b := []string{lineage.PositionOf(o.ObjectInfo).String()}
 	for _, c := range o.State {
 		b = append(b, c.Key+"="+string(c.Value)+" "+c.Stamp.String())
 	}
@@ -280,7 +280,7 @@ func TestYield(t *testing.T) {
 	err = m.SetState(t.Context(), stateChange("slow", "d"))
 	wantCode(t, err, "object_moving")
 
-	yielded := make(chan kernel.Tip, 1)
+	yielded := make(chan lineage.Tip, 1)
 	go func() {
 		tip, err := m.Yield(context.Background(), "slow")
 		if err != nil {
@@ -356,19 +356,19 @@ func TestPositionsOfOlderData(t *testing.T) {
 		lineage.At(0, 8):  {Sequence: 7},
 		lineage.At(3, 12): {Sequence: 7, Position: uint64(lineage.At(3, 12))},
 	} {
-		if at := kernel.PositionOf(o); at != want {
+		if at := lineage.PositionOf(o); at != want {
 			t.Errorf("%+v is at %v, want %v", o, at, want)
 		}
 	}
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	s.publish(t, 1, counter, true)
 	s.publish(t, 2, counter+"\n", true)
-	if info, err := s.Info(t.Context(), "c"); err != nil || kernel.PositionOf(info) != 0 || info.Sequence != 2 {
+	if info, err := s.Info(t.Context(), "c"); err != nil || lineage.PositionOf(info) != 0 || info.Sequence != 2 {
 		t.Errorf("an object without data is %+v, %v", info, err)
 	}
 	s.mustCount(t, "c", "GET")
 	s.publish(t, 3, counter, true)
-	if info, err := s.Info(t.Context(), "c"); err != nil || kernel.PositionOf(info) != lineage.At(0, 2) {
+	if info, err := s.Info(t.Context(), "c"); err != nil || lineage.PositionOf(info) != lineage.At(0, 2) {
 		t.Errorf("after a call it is %+v, %v", info, err)
 	}
 }

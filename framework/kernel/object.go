@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -75,6 +76,9 @@ type load struct {
 	of   uint64
 	took time.Duration
 }
+
+// life returns the object's current incarnation.
+func (o *object) life() uint64 { return lineage.IncarnationOf(o.live.info.Incarnation) }
 
 // serving reports whether the object has a source to run.
 func (o *object) serving() bool {

@@ -103,7 +103,7 @@ func (t *task) failed(err error) bool {
 	case err == nil:
 		return t.result.Status >= http.StatusInternalServerError
 	case t.call.Job != nil:
-		return !JobWaits(t.call.Job, err)
+		return !t.call.Job.StaysScheduled(err)
 	}
 	return errs.Is(err, errs.Source) || errs.From(err).HTTPStatus() >= http.StatusInternalServerError
 }

@@ -25,7 +25,7 @@ import (
 // write puts a file as the kernel does: asked for, put aside, then stored.
 func (s *station) write(t *testing.T, f model.FileChange, content string) (stored storage.File, isNew bool, err error) {
 	t.Helper()
-	life, err := s.TakesFile(t.Context(), f)
+	life, err := s.CheckFile(t.Context(), f)
 	if err != nil {
 		return stored, false, err
 	}
@@ -296,7 +296,7 @@ func TestOperatorsFileOfADeletedObject(t *testing.T) {
 		s, w := newDrive(t, kernel.DefaultLimits(), nil)
 		s.put(t, "a", drive)
 		f := model.FileChange{Object: "a", Name: "x"}
-		life, err := s.TakesFile(t.Context(), f)
+		life, err := s.CheckFile(t.Context(), f)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -334,7 +334,7 @@ func TestOperatorsFileIsLost(t *testing.T) {
 	s.Dispatcher = kernel.New(o)
 	s.put(t, "a", drive)
 	f := model.FileChange{Object: "a", Name: "x"}
-	life, err := s.TakesFile(t.Context(), f)
+	life, err := s.CheckFile(t.Context(), f)
 	if err != nil {
 		t.Fatal(err)
 	}

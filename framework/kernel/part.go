@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
 	"github.com/dbbasic/station/sdk/id"
@@ -17,7 +19,7 @@ type Part struct {
 	State   []storage.StateChange // in the order of their stamps; a key may have changed several times
 	Files   []storage.File        // all that there are, deleted ones too; none if Large
 	Entries []storage.Entry       // of the log
-	To      Tip                   // where the other copy is with it
+	To      lineage.Tip           // where the other copy is with it
 	Large   bool                  // there is more: it begins at To
 	Parted  bool                  // the other copy has commits that this one, which is at To, has not; there is nothing else then
 
@@ -31,9 +33,9 @@ const partOverhead = 64
 // without anything begins with Tip{}. While it gets its parts the object may go on changing: what it
 // has before the last one is no state that the object ever had. Calls wait for a moment, and not
 // while the log is read.
-func (d *Dispatcher) Part(ctx context.Context, name id.Object, since Tip, most int) (Part, error) {
+func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip, most int) (Part, error) {
 	p := &parting{store: d.Options.Store, name: name, room: most, Part: Part{To: since}}
-	p.To.Position, p.To.Runs = 0, ""
+	p.To.Position, p.To.Sessions = 0, ""
 	if since.Log == "" && since.Entry != (id.Entry{}) { // an entry that is not there was removed since it was old, with all before it
 		var err error
 		if p.To.Log, err = behindEntry(ctx, p.store, name, since.Entry); err != nil {
@@ -121,7 +123,7 @@ func (p *parting) finish(ctx context.Context, o *object) error {
 		return nil
 	}
 	p.To = to
-	p.Files, err = AllFiles(ctx, o.d.Options.Store, o.id)
+	p.Files, err = model.AllFiles(ctx, o.d.Options.Store, o.id)
 	return err
 }
 
@@ -137,7 +139,7 @@ func (o *object) checkBoot(ctx context.Context) error {
 }
 
 // changedSince gives the keys that have changed since, and their size.
-func (l *live) changedSince(t Tip) (all []storage.StateChange, size int) {
+func (l *live) changedSince(t lineage.Tip) (all []storage.StateChange, size int) {
 	add := func(c storage.StateChange) {
 		if c.Stamp.Time > t.Stamp || c.Stamp.Time == t.Stamp && t.Key != "" && c.Key > t.Key {
 			all = append(all, c)

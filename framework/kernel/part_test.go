@@ -62,11 +62,11 @@ func TestCopiesEqual(t *testing.T) {
 				change()
 				for _, c := range home.commits() {
 					if lineage.Position(c.Position).Number() != max(before.Position.Number(), 1)+1 {
-						t.Fatalf("the commit behind %v is at %v", before.Place(), lineage.Position(c.Position))
+						t.Fatalf("the commit behind %v is at %v", before.CommitID(), lineage.Position(c.Position))
 					}
 					for _, m := range all {
 						if m != home && !hasBytes(&c) && rapid.Bool().Draw(t, "sent") && m.tip(t, object).Position == before.Position {
-							if err := m.Store(context.Background(), object, before.Place(), c); err != nil {
+							if err := m.Store(context.Background(), object, before.CommitID(), c); err != nil {
 								t.Fatalf("Store: %v", err)
 							}
 						}
@@ -147,7 +147,7 @@ func TestReset(t *testing.T) {
 	check := func(when string, life uint64) {
 		t.Helper()
 		info, err := m.Info(t.Context(), "c")
-		if err != nil || kernel.PositionOf(info) != 0 || kernel.LifeOf(info.Incarnation) != life {
+		if err != nil || lineage.PositionOf(info) != 0 || lineage.IncarnationOf(info.Incarnation) != life {
 			t.Errorf("%s it is %+v, %v", when, info, err)
 		}
 		if life == 1 && (info.Head != 2 || info.Hash != before.Hash || info.Working != before.Working) {

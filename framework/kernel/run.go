@@ -244,8 +244,8 @@ func (o *object) beginRun(c *storage.Commit) error {
 	if err != nil {
 		return err
 	}
-	next := lineage.NewSessionID(c.Stamp.Time.Wall(), tip.Place().Session, o.d.Chance())
-	c.Runs = lineage.FormatSessions(tip.Copy().StartSession(next))
+	next := lineage.NewSessionID(c.Stamp.Time.Wall(), tip.CommitID().Session, o.d.Chance())
+	c.Runs = lineage.FormatSessions(tip.Replica().StartSession(next))
 	o.writing = run{c.Runs, now.boot, now.opened}
 	return nil
 }

@@ -54,7 +54,7 @@ func (s *Scratch) ReadFile(ctx context.Context, name string) ([]byte, error) {
 		return nil, err
 	}
 	if !ok {
-		return nil, noSuchFile(name)
+		return nil, NoSuchFile(name)
 	}
 	return []byte(s.data[f.Hash]), nil
 }

@@ -1,10 +1,7 @@
 package kernel
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
-	"strconv"
 	"time"
 
 	"github.com/dbbasic/station/framework/model"
@@ -134,7 +131,7 @@ func (tx *transaction) Logs(ctx context.Context, q storage.LogsQuery) (page stor
 
 // append adds an entry to the log.
 func (tx *transaction) append(level storage.Level, message string, fields []byte) error {
-	fields, err := withOrigin(fields, tx.requestID, tx.source)
+	fields, err := model.WithOrigin(fields, tx.requestID, tx.source)
 	if err != nil {
 		return err
 	}
@@ -175,45 +172,4 @@ func (tx *transaction) save() (*pending, error) {
 func (tx *transaction) undo() {
 	tx.touched.undo(&tx.live().state)
 	tx.files.undo(tx.live().files)
-}
-
-// withOrigin puts the request id, and the version of the script that logged, into the fields of an entry. They are the
-// station's word: fields of these names by the script are dropped.
-func withOrigin(fields []byte, requestID string, version uint64) ([]byte, error) {
-	if requestID == "" && version == 0 {
-		return fields, nil
-	}
-	fields, err := withoutOrigin(fields)
-	if err != nil {
-		return nil, err
-	}
-	b := make([]byte, 0, len(fields)+len(requestID)+64)
-	if requestID != "" {
-		b = strconv.AppendQuote(append(b, `,"request_id":`...), requestID) // its bytes were checked: JSON quotes them alike
-	}
-	if version > 0 {
-		b = strconv.AppendUint(append(b, `,"`+storage.VersionField+`":`...), version, 10)
-	}
-	b[0] = '{'
-	if len(fields) > len("{}") {
-		return append(append(b, ','), fields[1:]...), nil
-	}
-	return append(b, '}'), nil
-}
-
-func withoutOrigin(fields []byte) ([]byte, error) {
-	if !bytes.Contains(fields, []byte(`"request_id"`)) && !bytes.Contains(fields, []byte(`"`+storage.VersionField+`"`)) {
-		return fields, nil
-	}
-	var all map[string]json.RawMessage
-	if err := json.Unmarshal(fields, &all); err != nil {
-		return nil, errs.Wrap(errs.Internal, "dispatch.Log", err, "The fields of a log entry are no JSON object.")
-	}
-	delete(all, "request_id")
-	delete(all, storage.VersionField)
-	cleaned, err := json.Marshal(all)
-	if err != nil {
-		return nil, errs.Wrap(errs.Internal, "dispatch.Log", err, "The fields of a log entry cannot be encoded.")
-	}
-	return cleaned, nil
 }

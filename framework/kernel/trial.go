@@ -94,7 +94,7 @@ func (t *trial) jobCall(ctx context.Context, of *Trial) (model.Call, error) {
 			"The job %q only sends a request or an email, which a dry run cannot do.", textutil.Clip(of.Job, 64))
 	}
 	t.ran = found.Key()
-	return JobCall(of.Call.Object, of.Call.RequestID, found, func() {}), nil
+	return model.JobCall(of.Call.Object, of.Call.RequestID, found, func() {}), nil
 }
 
 // trial is the storage of a Dispatcher that tries a call. It reads what the station's own has, and keeps in memory what is committed.
@@ -327,7 +327,7 @@ func (t *trial) ReadFile(ctx context.Context, object id.Object, name string, fro
 		return t.Store.ReadFile(ctx, object, name, from)
 	}
 	if f.Deleted {
-		return storage.File{}, nil, noSuchFile(name)
+		return storage.File{}, nil, NoSuchFile(name)
 	}
 	_, r, err := t.ReadUpload(ctx, object, f.Upload)
 	if err == nil {

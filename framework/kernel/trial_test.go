@@ -109,7 +109,7 @@ func (s *station) all(t *testing.T, objects ...id.Object) string {
 		if err != nil {
 			t.Fatal(err)
 		}
-		files, err := kernel.AllFiles(t.Context(), s.disk, o)
+		files, err := model.AllFiles(t.Context(), s.disk, o)
 		if err != nil {
 			t.Fatal(err)
 		}

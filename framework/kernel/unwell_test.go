@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/observe/stats"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -78,7 +79,7 @@ func TestAJobThatWaitsHasNotFailed(t *testing.T) {
 		t.Fatal(err)
 	}
 	full.Store(true)
-	if _, err := s.Invoke(t.Context(), kernel.JobCall("a", "r", &due[0], func() {})); !errs.Is(err, errs.Unavailable) {
+	if _, err := s.Invoke(t.Context(), model.JobCall("a", "r", &due[0], func() {})); !errs.Is(err, errs.Unavailable) {
 		t.Fatal(err)
 	}
 	if e := s.errors(); e.Count != 0 {

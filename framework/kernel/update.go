@@ -17,12 +17,14 @@ import (
 //
 // Errors are those of fn and of Invoke, except that an exceeded limit is errs.TooLarge: no script is at fault.
 func (d *Dispatcher) Update(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) error {
-	_, err := d.update(ctx, name, requestID, fn)
-	return err
+	return d.UpdateWithUploads(ctx, name, requestID, nil, fn)
 }
 
-// update is Update. wrote reports whether the change is or may be stored, even if there is an error.
-func (d *Dispatcher) update(ctx context.Context, name id.Object, requestID string, fn func(context.Context, Tx) error) (wrote bool, err error) {
+// UpdateWithUploads is Update for a function that turns uploads into files. It discards the uploads if the commit is
+// certain not to be stored.
+func (d *Dispatcher) UpdateWithUploads(
+	ctx context.Context, name id.Object, requestID string, uploads []string, fn func(context.Context, Tx) error,
+) error {
 	t, err := d.between(ctx, name, true, func(ctx context.Context, o *object) (*pending, error) {
 		tx := &transaction{o: o, requestID: requestID}
 		if err := fn(ctx, Tx{tx}); err != nil {
@@ -34,7 +36,21 @@ func (d *Dispatcher) update(ctx context.Context, name id.Object, requestID strin
 		}
 		return tx.save()
 	})
-	return t != nil && t.wrote && (err == nil || !t.gate.refused()), err
+	if t == nil || !t.wrote || t.gate.refused() {
+		d.DiscardUploads(name, uploads)
+	}
+	return err
+}
+
+// View is Update without a commit: it discards the changes of fn. It does not wait for the write lock, and also works on
+// a replica.
+func (d *Dispatcher) View(ctx context.Context, name id.Object, fn func(context.Context, Tx) error) error {
+	_, err := d.between(ctx, name, false, func(ctx context.Context, o *object) (*pending, error) {
+		tx := &transaction{o: o}
+		defer tx.undo()
+		return o.latest, ofRequest(fn(ctx, Tx{tx}))
+	})
+	return err
 }
 
 // ofRequest turns the error of a script's limit into that of a request that is too large.
@@ -57,6 +73,34 @@ func (t Tx) Set(key string, value []byte) error { return t.tx.Set(key, value) }
 
 // Delete removes a key, which need not exist. It returns an error if the commit would be too large.
 func (t Tx) Delete(key string) error { return t.tx.Delete(key) }
+
+// File returns the metadata of a file.
+func (t Tx) File(ctx context.Context, name string) (f storage.File, exists bool, err error) {
+	return t.tx.File(ctx, name)
+}
+
+// EachFile calls yield for the files in name order, until it returns false. yield must not change any file.
+func (t Tx) EachFile(ctx context.Context, yield func(storage.File) bool) error {
+	return t.tx.EachFile(ctx, yield)
+}
+
+// PutFile turns an upload into a file. It returns an error if that would exceed a limit.
+func (t Tx) PutFile(ctx context.Context, name, mediaType string, u storage.Upload) (storage.File, error) {
+	files, err := t.tx.fileTable(ctx)
+	if err == nil {
+		err = t.tx.roomFor(files, name, mediaType, u.Size)
+	}
+	if err != nil {
+		return storage.File{}, err
+	}
+	return t.tx.stage(files, name, mediaType, u), nil
+}
+
+// DeleteFile removes a file, which need not exist.
+func (t Tx) DeleteFile(ctx context.Context, name string) error { return t.tx.DeleteFile(ctx, name) }
+
+// Incarnation returns a number that increases when the object is deleted.
+func (t Tx) Incarnation() uint64 { return t.tx.o.life() }
 
 // Log adds an entry to the object's log. fields is a JSON object or nil.
 func (t Tx) Log(level storage.Level, message string, fields []byte) error {

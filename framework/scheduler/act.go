@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/errs"
@@ -121,18 +120,18 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 		return away
 	}
 	now := s.runs.begin(object, &j, id.NewRequest(), false)
-	c := kernel.JobCall(object, now.RequestID, &j, waits)
+	c := model.JobCall(object, now.RequestID, &j, waits)
 	job := c.Job
 	job.Started = started
 	err := s.call(ctx, c)
-	defer func() { s.runs.end(now, !kernel.JobWaits(job, err), err) }() // once it is stored what becomes of the job
+	defer func() { s.runs.end(now, !job.StaysScheduled(err), err) }() // once it is stored what becomes of the job
 	switch {
 	case err == nil:
 		return done
 	case !job.Began:
 		s.Log.Debug("jobs wait", "object", object, "job", j.Name, "error", err)
 		return stuck
-	case kernel.JobWaits(job, err):
+	case job.StaysScheduled(err):
 		s.Log.Debug("a job waits", "object", object, "job", j.Name, "error", err)
 		return later
 	}

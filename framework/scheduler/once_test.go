@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/dbbasic/station/framework/dataedit"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
 	"github.com/dbbasic/station/framework/model"
@@ -173,7 +174,7 @@ func (w *twoStations) makeCalls(t *testing.T, random *rand.Rand) []plannedCall {
 		})
 		if random.IntN(5) == 0 {
 			all.Go(func() { // it may time out behind the lock
-				_ = d.SetState(t.Context(), model.StateChange{Object: object, Key: "n", Value: fmt.Append(nil, 1000*i)})
+				_ = dataedit.Editor{Kernel: d}.SetState(t.Context(), model.StateChange{Object: object, Key: "n", Value: fmt.Append(nil, 1000*i)})
 			})
 		}
 		time.Sleep(time.Duration(random.IntN(400)) * time.Millisecond)

@@ -9,6 +9,8 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
 )
@@ -35,7 +37,7 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 		return err
 	}
 	info, err := o.Kernel.Info(ctx, s.Object)
-	for n := kernel.LifeOf(info.Incarnation); err == nil && n < s.Incarnation; n++ {
+	for n := lineage.IncarnationOf(info.Incarnation); err == nil && n < s.Incarnation; n++ {
 		err = o.Kernel.Delete(ctx, s.Object)
 	}
 	if err != nil {
@@ -74,7 +76,7 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 // VersionsBetween answers the History of another station.
 func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, before uint64) (all []storage.Version, err error) {
 	var numbers []uint64
-	err = kernel.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
+	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
 		if after < v.Number && v.Number < before {
 			numbers = append(numbers, v.Number)
 		}
@@ -153,7 +155,7 @@ func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 		return err
 	case s.Removed:
 		return o.followRemoval(ctx, at, s)
-	case s.Deleted && kernel.LifeOf(info.Incarnation) < s.Incarnation:
+	case s.Deleted && lineage.IncarnationOf(info.Incarnation) < s.Incarnation:
 		if err := o.removeStored(ctx, at); err != nil {
 			return err
 		}
@@ -236,5 +238,5 @@ func (o *Manager) registerObject(ctx context.Context, at location) error {
 	if err != nil {
 		return err
 	}
-	return o.Registry.Adopt(ctx, registry.Source{Object: at.object, Path: at.path, Incarnation: kernel.LifeOf(info.Incarnation), Version: registry.Version(v)})
+	return o.Registry.Adopt(ctx, registry.Source{Object: at.object, Path: at.path, Incarnation: lineage.IncarnationOf(info.Incarnation), Version: registry.Version(v)})
 }

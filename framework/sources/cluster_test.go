@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -175,7 +175,7 @@ func TestResetCopy(t *testing.T) {
 	b.expect("a", "not_found")
 	s[0].save("a.lua", returns("again"))
 	b.expect("a", "again")
-	if life := kernel.LifeOf(b.info("a").Incarnation); life != 2 {
+	if life := lineage.IncarnationOf(b.info("a").Incarnation); life != 2 {
 		t.Errorf("it is in its life %d, want 2", life)
 	}
 }
@@ -347,13 +347,13 @@ func TestImportOfADeletedObjectIntoACluster(t *testing.T) {
 			t.Fatalf("%s imports %+v, %v, want version %d", b.station, done, err, version)
 		}
 		l, _ := b.Registry.Ownership("a")
-		if at := kernel.PositionOf(b.info("a")); l.Home != b.station || !l.IsOpen() || at.Epoch() != l.Epoch || l.FirstEpoch != l.Epoch {
+		if at := lineage.PositionOf(b.info("a")); l.Home != b.station || !l.IsOpen() || at.Epoch() != l.Epoch || l.FirstEpoch != l.Epoch {
 			t.Errorf("the copy is at %v, and its line is %+v", at, l)
 		}
 		for _, b := range s {
 			b.until("it follows the import", func() bool {
 				info := b.info("a")
-				return info.Head == version && kernel.LifeOf(info.Incarnation) == uint64(2+round)
+				return info.Head == version && lineage.IncarnationOf(info.Incarnation) == uint64(2+round)
 			})
 			b.expect("a", "two")
 			b.has("a")
@@ -374,7 +374,7 @@ func TestKilledAfterAnImportIntoACluster(t *testing.T) {
 	s[1].must(s[1].Delete(t.Context(), "a", ""))
 	s[0].expect("a", "not_found")
 	l, _ := s[1].Registry.Ownership("a")
-	after := kernel.After(s[1].info("a"), 2, l.Epoch+1)
+	after := lineage.ImportAfter(s[1].info("a"), 2, l.Epoch+1)
 	var archived bytes.Buffer
 	s[1].must(archive.WriteAfter(&archived, after))
 	archived.Write(whole)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/dbbasic/station/framework/dataedit"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/cluster/clustertest"
 	"github.com/dbbasic/station/sdk/id"
@@ -85,7 +86,7 @@ func TestRemovedFiles(t *testing.T) {
 		b.has("lib_m", "old", "a")
 	}
 	s[1].rest()
-	s[1].must(s[1].Kernel.SetState(t.Context(), model.StateChange{Object: "old", Key: "n", Value: []byte("1")}))
+	s[1].must(dataedit.Editor{Kernel: s[1].Kernel}.SetState(t.Context(), model.StateChange{Object: "old", Key: "n", Value: []byte("1")}))
 	s[1].expect("old", "1")
 	s[1].must(os.Remove(s[1].path("lib/m.lua")))
 	s[1].must(os.Rename(s[1].path("old.lua"), s[1].path("new.lua")))

@@ -7,7 +7,7 @@ import (
 	"io"
 
 	"github.com/dbbasic/station/framework/cluster/registry"
-	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/scheduler"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -124,9 +124,9 @@ func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.
 	case known.Deleted:
 		l, _ := o.Registry.Ownership(object)
 		info.Head = max(info.Head, known.Version.Number)
-		after = kernel.After(info, known.Incarnation, l.Epoch+1)
+		after = lineage.ImportAfter(info, known.Incarnation, l.Epoch+1)
 	case info.Sequence > 0:
-		after = kernel.After(info, kernel.LifeOf(info.Incarnation), 0)
+		after = lineage.ImportAfter(info, lineage.IncarnationOf(info.Incarnation), 0)
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()

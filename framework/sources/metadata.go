@@ -7,7 +7,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/sdk/id"
@@ -90,7 +89,7 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 	if s.OutOfService() != nil {
 		return m, nil //nolint:nilerr // what is stored of it may be what is wrong
 	}
-	if err := kernel.EachVersion(ctx, o.Store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
+	if err := model.EachVersion(ctx, o.Store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
 		return Metadata{}, err
 	}
 	log, err := o.Store.Logs(ctx, storage.LogsQuery{Object: object, Limit: MaxCounted})

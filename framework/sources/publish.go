@@ -15,6 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -225,7 +226,7 @@ func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Pu
 	if err != nil {
 		return registry.Published{}, err
 	}
-	head := registry.Source{Object: e.Object, Incarnation: kernel.LifeOf(info.Incarnation), Version: registry.Version{Number: info.Head, Hash: info.Hash}}
+	head := registry.Source{Object: e.Object, Incarnation: lineage.IncarnationOf(info.Incarnation), Version: registry.Version{Number: info.Head, Hash: info.Hash}}
 	if info.Hash == e.Version.Hash {
 		if head.Version.Uses, err = o.headUses(ctx, e.Object); err != nil {
 			return registry.Published{}, err

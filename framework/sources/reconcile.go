@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/luahost"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -169,7 +169,7 @@ func (o *Manager) skipFile(at location, why string) {
 
 // numberOf gives the newest version of an object that has a text; 0 if there is none.
 func (o *Manager) numberOf(ctx context.Context, object id.Object, hash string) (number uint64, err error) {
-	err = kernel.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
+	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
 		if v.Hash == hash {
 			number = v.Number
 		}

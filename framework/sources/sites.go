@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/sources/scriptdir"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -220,7 +220,7 @@ func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script)
 	case len(d.Hosts) == 0:
 		return nil, born, nil
 	}
-	err = kernel.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool { born = v.Time; return false })
+	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool { born = v.Time; return false })
 	return d.Hosts, born, err
 }
 

@@ -95,9 +95,9 @@ func (c *Replicator) acceptBranch(ctx context.Context, from id.Station, o offerR
 	switch {
 	case err != nil:
 		return struct{}{}, err
-	case tip.Life != o.Incarnation:
+	case tip.Incarnation != o.Incarnation:
 		return struct{}{}, errOtherIncarnation(b.Object)
-	case tip.Copy().Contains(b.Head):
+	case tip.Replica().Contains(b.Head):
 		return struct{}{}, nil
 	}
 	r, _, err := c.recorded(ctx, b, o.Sessions)
@@ -144,7 +144,7 @@ func (c *Replicator) checkReplaced(ctx context.Context, b Branch) (bool, error) 
 	if err != nil {
 		return false, err
 	}
-	if tip.Copy().Contains(b.Head) {
+	if tip.Replica().Contains(b.Head) {
 		return false, os.Remove(c.file(b, pendingFile))
 	}
 	return true, nil
@@ -156,7 +156,7 @@ func (c *Replicator) offer(ctx context.Context, home id.Station, b Branch, sessi
 	if err != nil {
 		return err
 	}
-	return c.Peers.Request(ctx, home, offerPath, offerRequest{Branch: b, Incarnation: tip.Life, Sessions: sessions}, &struct{}{})
+	return c.Peers.Request(ctx, home, offerPath, offerRequest{Branch: b, Incarnation: tip.Incarnation, Sessions: sessions}, &struct{}{})
 }
 
 // settle takes a pending branch one step further. The home merges it if the object is known to have changed none of the same keys
@@ -238,7 +238,7 @@ func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *r
 		return false, err
 	}
 	branch := b.replica(&content)
-	shared := own.Copy().CommonAncestor(branch)
+	shared := own.Replica().CommonAncestor(branch)
 	r := record{Event: branchEvent, Branch: b.Name(), Station: b.Station, Sessions: lineage.FormatSessions(branch.SessionsSince(shared)), Stamp: branch.Stamp, Entry: branch.Entry}
 	r.Partial = shared.Position.Number() < content.Base
 	rest := content

@@ -127,7 +127,7 @@ func (c *Replicator) stopOwn(ctx context.Context, object id.Object, l lineage.Ow
 		return at, err
 	}
 	tip, err := c.tip(ctx, object)
-	return tip.Place(), err
+	return tip.CommitID(), err
 }
 
 // register records in the registry that this station's epoch continues from its replica's head.

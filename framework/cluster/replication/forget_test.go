@@ -24,7 +24,7 @@ func (s *station) makeTasks(object id.Object) {
 // endTasks deletes them, and has the object forget that.
 func (s *station) endTasks(object id.Object) {
 	for i := range tasks {
-		if err := s.DeleteState(s.net.t.Context(), model.StateChange{Object: object, Key: fmt.Sprint("task", i)}); err != nil {
+		if err := s.editor().DeleteState(s.net.t.Context(), model.StateChange{Object: object, Key: fmt.Sprint("task", i)}); err != nil {
 			s.net.t.Error(err)
 		}
 	}

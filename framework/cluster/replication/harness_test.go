@@ -18,6 +18,7 @@ import (
 
 	"github.com/dbbasic/station/framework/cluster/registry"
 	"github.com/dbbasic/station/framework/cluster/replication"
+	"github.com/dbbasic/station/framework/dataedit"
 	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
@@ -304,7 +305,7 @@ func (n *network) set(object id.Object, key, value string) {
 
 // set writes a key on this station.
 func (s *station) set(object id.Object, key, value string) error {
-	return s.SetState(context.Background(), model.StateChange{Object: object, Key: key, Value: []byte(value)})
+	return s.editor().SetState(context.Background(), model.StateChange{Object: object, Key: key, Value: []byte(value)})
 }
 
 // occupy has an object run a call until end is called. It closes runs once that has begun.
@@ -332,7 +333,7 @@ func (l long) NewVM(func()) (kernel.VM, error) {
 func (s *station) put(object id.Object, name, content string) error {
 	u, err := s.disk.WriteFile(context.Background(), object, strings.NewReader(content))
 	if err == nil {
-		_, _, err = s.PutFile(context.Background(), model.FileChange{Object: object, Name: name}, 1, u)
+		_, _, err = s.editor().PutFile(context.Background(), model.FileChange{Object: object, Name: name}, 1, u)
 	}
 	return err
 }
@@ -354,7 +355,7 @@ func (s *station) print(object id.Object) string {
 	ctx := context.Background()
 	var b strings.Builder
 	stored, err := s.disk.Load(ctx, object)
-	fmt.Fprintf(&b, "%v at %v\n", err, kernel.PositionOf(stored.ObjectInfo))
+	fmt.Fprintf(&b, "%v at %v\n", err, lineage.PositionOf(stored.ObjectInfo))
 	for _, c := range stored.State {
 		fmt.Fprintf(&b, "%s %s %v %v\n", c.Key, c.Value, c.Deleted, c.Stamp)
 	}
@@ -405,10 +406,12 @@ func (s *station) position(object id.Object) lineage.Position {
 	if err != nil || len(infos) == 0 {
 		return 0
 	}
-	return kernel.PositionOf(infos[0])
+	return lineage.PositionOf(infos[0])
 }
 
 func (noScript) HasSchedules() bool { return false }
 func (noScript) Recorded() bool     { return true }
 func (long) HasSchedules() bool     { return false }
 func (long) Recorded() bool         { return true }
+
+func (s *station) editor() dataedit.Editor { return dataedit.Editor{Kernel: s.Dispatcher} }

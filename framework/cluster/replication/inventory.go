@@ -195,7 +195,7 @@ func (c *Replicator) mayResolve(ctx context.Context, object id.Object, theirs in
 		if err != nil {
 			return false, err
 		}
-		if tip.Copy().Contains(place) {
+		if tip.Replica().Contains(place) {
 			break
 		}
 		if time.Now().After(deadline) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/hlc"
@@ -19,9 +20,9 @@ const maxPartBytes = 8 << 20
 
 // partRequest requests the changes that a station's replica has after Since.
 type partRequest struct {
-	Object id.Object  `json:"object"`
-	Since  kernel.Tip `json:"since"`
-	Home   bool       `json:"home"` // the object's home asks, or the station itself; others need what the home has
+	Object id.Object   `json:"object"`
+	Since  lineage.Tip `json:"since"`
+	Home   bool        `json:"home"` // the object's home asks, or the station itself; others need what the home has
 }
 
 // part serves a replica that is catching up with this station, or a new home that needs this station's replica.
@@ -36,7 +37,7 @@ func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (
 	}
 	if q.Since.Position > 0 {
 		tip, err := c.Dispatch.Tip(ctx, q.Object)
-		if err != nil || !tip.Copy().Contains(q.Since.Place()) {
+		if err != nil || !tip.Replica().Contains(q.Since.CommitID()) {
 			return kernel.Part{To: tip, Parted: true}, err
 		}
 	}
@@ -47,7 +48,7 @@ func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (
 const codeNotHome = "not_home"
 
 // requestPart asks a station for a part, this one too.
-func (c *Replicator) requestPart(ctx context.Context, from id.Station, object id.Object, since kernel.Tip) (p kernel.Part, err error) {
+func (c *Replicator) requestPart(ctx context.Context, from id.Station, object id.Object, since lineage.Tip) (p kernel.Part, err error) {
 	l, _ := c.Registry.Ownership(object)
 	q := partRequest{object, since, l.Home == c.Station || from == c.Station}
 	if from == c.Station {
@@ -63,11 +64,11 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 	if err != nil {
 		return err
 	}
-	incarnation := tip.Life
-	if tip.Position == 0 && tip != (kernel.Tip{Life: incarnation}) { // an earlier attempt ended between two parts
-		tip, err = kernel.Tip{}, c.reset(ctx, object)
+	incarnation := tip.Incarnation
+	if tip.Position == 0 && tip != (lineage.Tip{Incarnation: incarnation}) { // an earlier attempt ended between two parts
+		tip, err = lineage.Tip{}, c.reset(ctx, object)
 	}
-	staged := snapshot{replaces: tip.Place(), includes: tip.Place()}
+	staged := snapshot{replaces: tip.CommitID(), includes: tip.CommitID()}
 	defer staged.clear()
 	replace := false // parts go to staged, not to the replica
 	for err == nil {
@@ -75,16 +76,16 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 		if p, err = c.requestPart(ctx, from, object, tip); err != nil {
 			break
 		}
-		if p.Parted && p.To.Life != incarnation {
+		if p.Parted && p.To.Incarnation != incarnation {
 			return errOtherIncarnation(object)
 		}
 		if p.Parted {
 			err = c.saveDiverged(ctx, object, from, tip, p.To)
-			tip, replace, staged.includes = kernel.Tip{}, true, p.To.Place()
+			tip, replace, staged.includes = lineage.Tip{}, true, p.To.CommitID()
 			continue
 		}
 		if p.Large && tip.Position > 0 || tip.Misses(p.Forgotten) { // too much has changed for one commit, or it is not known what
-			tip, replace = kernel.Tip{}, staged.replaces.Position > 0
+			tip, replace = lineage.Tip{}, staged.replaces.Position > 0
 			staged.clear()
 			if !replace {
 				err = c.reset(ctx, object)
@@ -93,17 +94,17 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 		}
 		commit := storage.Commit{Object: object, State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from}}
 		if !p.Large {
-			if p.To.Life != incarnation {
+			if p.To.Incarnation != incarnation {
 				return errOtherIncarnation(object)
 			}
-			commit.Position, commit.Forget, commit.Runs, commit.Due = uint64(p.To.Position), p.Forgotten, p.To.Runs, p.To.Due
+			commit.Position, commit.Forget, commit.Runs, commit.Due = uint64(p.To.Position), p.Forgotten, p.To.Sessions, p.To.Due
 			if commit.Files, err = c.fetchChanged(ctx, object, from, p.Files, commit.Stamp, replace); err != nil {
 				break
 			}
 		}
 		switch {
 		case !replace:
-			err = c.storePart(ctx, epoch, tip.Place(), commit)
+			err = c.storePart(ctx, epoch, tip.CommitID(), commit)
 		case p.Large:
 			err = staged.stage(c.Folder, commit)
 		default:
@@ -124,14 +125,14 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 
 // saveDiverged saves the commits of this replica that the one on another station lacks. If that station is the home, saveDiverged offers
 // them to it. A station that is about to become the home settles them itself once the object is open.
-func (c *Replicator) saveDiverged(ctx context.Context, object id.Object, from id.Station, own, other kernel.Tip) error {
+func (c *Replicator) saveDiverged(ctx context.Context, object id.Object, from id.Station, own, other lineage.Tip) error {
 	b, err := c.saveBranch(ctx, object, own, other)
 	if err != nil {
 		return err
 	}
 	l, _ := c.Registry.Ownership(object)
 	if l.Home == from {
-		return c.offer(ctx, from, b, own.Runs)
+		return c.offer(ctx, from, b, own.Sessions)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -167,7 +168,7 @@ func (c *Replicator) fetchChanged(
 ) (changes []storage.FileChange, err error) {
 	var all []storage.File
 	if !replace {
-		all, err = kernel.AllFiles(ctx, c.Store, object)
+		all, err = model.AllFiles(ctx, c.Store, object)
 	}
 	if err != nil {
 		return nil, err

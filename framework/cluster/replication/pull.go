@@ -5,7 +5,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -143,10 +142,10 @@ func (c *Replicator) catchUpWithHome(ctx context.Context, object id.Object) (wan
 }
 
 // tip reads a replica's tip from storage and caches it.
-func (c *Replicator) tip(ctx context.Context, object id.Object) (kernel.Tip, error) {
+func (c *Replicator) tip(ctx context.Context, object id.Object) (lineage.Tip, error) {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
-		return kernel.Tip{}, err
+		return lineage.Tip{}, err
 	}
 	defer unlock()
 	tip, err := c.Dispatch.Tip(ctx, object)
@@ -156,7 +155,7 @@ func (c *Replicator) tip(ctx context.Context, object id.Object) (kernel.Tip, err
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := c.object(object)
-	o.at, o.known = tip.Place(), true
+	o.at, o.known = tip.CommitID(), true
 	return tip, nil
 }
 

@@ -38,10 +38,10 @@ type Registry interface {
 // Dispatch reads and writes this station's objects. The kernel implements it.
 type Dispatch interface {
 	Open(object id.Object, epoch uint64)
-	Yield(ctx context.Context, object id.Object) (kernel.Tip, error)
-	Tip(ctx context.Context, object id.Object) (kernel.Tip, error)
+	Yield(ctx context.Context, object id.Object) (lineage.Tip, error)
+	Tip(ctx context.Context, object id.Object) (lineage.Tip, error)
 	Store(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error
-	Part(ctx context.Context, object id.Object, since kernel.Tip, limit int) (kernel.Part, error)
+	Part(ctx context.Context, object id.Object, since lineage.Tip, limit int) (kernel.Part, error)
 	Reset(ctx context.Context, object id.Object) error
 	Join(ctx context.Context, object id.Object, b kernel.Branch) (joined bool, err error)
 }
@@ -216,7 +216,7 @@ func (c *Replicator) scanReplicas(ctx context.Context, again bool) error {
 		}
 		c.mu.Lock()
 		for _, o := range page {
-			known, at := c.object(o.Object), kernel.PlaceOf(o)
+			known, at := c.object(o.Object), lineage.CommitIDOf(o)
 			switch {
 			case !again:
 				known.at, known.known = at, true

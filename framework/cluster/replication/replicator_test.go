@@ -25,7 +25,7 @@ func TestReplicate(t *testing.T) {
 		n.set("counter", fmt.Sprint("k", i%7), fmt.Sprint(i))
 	}
 	home := n.stations["s1"]
-	if err := home.DeleteState(t.Context(), model.StateChange{Object: "counter", Key: "k3"}); err != nil {
+	if err := home.editor().DeleteState(t.Context(), model.StateChange{Object: "counter", Key: "k3"}); err != nil {
 		t.Fatal(err)
 	}
 	if err := home.put("counter", "a.txt", "hello"); err != nil {
@@ -382,7 +382,7 @@ func TestMoveMany(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
 	defer cancel()
-	if err := n.stations["s2"].SetState(ctx, model.StateChange{Object: slow, Key: "a", Value: []byte("2")}); err == nil {
+	if err := n.stations["s2"].editor().SetState(ctx, model.StateChange{Object: slow, Key: "a", Value: []byte("2")}); err == nil {
 		t.Error("an object was written on its new home while a call ran on the old one")
 	}
 	end()

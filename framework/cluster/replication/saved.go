@@ -97,9 +97,9 @@ func (c *Replicator) markResolved(b Branch) error {
 
 // saveBranch saves the commits of this station's replica that another replica lacks as a pending branch.
 // The caller holds the pulling lock.
-func (c *Replicator) saveBranch(ctx context.Context, object id.Object, own, other kernel.Tip) (Branch, error) {
-	b := Branch{object, c.Station, own.Place()}
-	since, err := tipOf(other.Copy().CommonAncestor(b.replica(&Content{Sessions: own.Runs})))
+func (c *Replicator) saveBranch(ctx context.Context, object id.Object, own, other lineage.Tip) (Branch, error) {
+	b := Branch{object, c.Station, own.CommitID()}
+	since, err := tipOf(other.Replica().CommonAncestor(b.replica(&Content{Sessions: own.Sessions})))
 	if err != nil {
 		return b, err
 	}
@@ -107,7 +107,7 @@ func (c *Replicator) saveBranch(ctx context.Context, object id.Object, own, othe
 	if err != nil {
 		return b, err
 	}
-	content.Sessions, content.Base = own.Runs, since.Position.Number()
+	content.Sessions, content.Base = own.Sessions, since.Position.Number()
 	return b, c.writeSaved(b, pendingFile, func(w *os.File) error {
 		return content.write(w, b, func(f *storage.File) (io.ReadCloser, error) { return c.read(ctx, object, c.Station, f) })
 	})
@@ -187,11 +187,11 @@ func (verifier) File(f storage.File, content io.Reader) error {
 }
 
 // tipOf returns the tip that a replica sends to request the commits that follow.
-func tipOf(c lineage.Replica) (tip kernel.Tip, err error) {
+func tipOf(c lineage.Replica) (tip lineage.Tip, err error) {
 	if c.Position == 0 {
 		return tip, nil
 	}
-	tip = kernel.Tip{Position: c.Position, Stamp: c.Stamp, Runs: lineage.FormatSessions(c.Sessions)}
+	tip = lineage.Tip{Position: c.Position, Stamp: c.Stamp, Sessions: lineage.FormatSessions(c.Sessions)}
 	if c.Entry != "" {
 		tip.Entry, err = id.ParseEntry(c.Entry)
 	}
@@ -221,12 +221,12 @@ type Content struct {
 	Entries []storage.Entry
 
 	Forgotten hlc.Time // deletions up to it are missing
-	Sessions  string   // of the replica; see kernel.Tip
+	Sessions  string   // of the replica; see lineage.Tip
 	Base      uint64   // the number of the commit that the changes follow
 }
 
 // readBranch reads the changes of this station's replica after since.
-func (c *Replicator) readBranch(ctx context.Context, b Branch, since kernel.Tip) (Content, error) {
+func (c *Replicator) readBranch(ctx context.Context, b Branch, since lineage.Tip) (Content, error) {
 	var content Content
 	state := map[string]storage.StateChange{}
 	for at := since; ; {

@@ -150,6 +150,6 @@ func (c *Replicator) yieldOne(ctx context.Context, object id.Object, epoch uint6
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	o.open, o.at = false, tip.Place()
+	o.open, o.at = false, tip.CommitID()
 	return o.at, nil
 }

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model/jobs"
 	"github.com/dbbasic/station/framework/model/lineage"
 	"github.com/dbbasic/station/sdk/id"
@@ -64,7 +63,7 @@ func (j *judge) stored(r *run, before lineage.CommitID, commits []storage.Commit
 	at := before
 	for i := range commits {
 		c := &commits[i]
-		next := kernel.PlaceOf(storage.ObjectInfo{Position: c.Position, Sequence: c.Sequence, Runs: c.Runs})
+		next := lineage.CommitIDOf(storage.ObjectInfo{Position: c.Position, Sequence: c.Sequence, Runs: c.Runs})
 		if c.Runs == "" && next != none {
 			next.Session = at.Session
 		}

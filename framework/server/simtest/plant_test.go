@@ -31,13 +31,13 @@ func (r *run) hide(runs *string) {
 	}
 }
 
-func (d told) Tip(ctx context.Context, object id.Object) (kernel.Tip, error) {
+func (d told) Tip(ctx context.Context, object id.Object) (lineage.Tip, error) {
 	tip, err := d.Dispatcher.Tip(ctx, object)
-	d.hide(&tip.Runs)
+	d.hide(&tip.Sessions)
 	return tip, err
 }
 
-func (d told) Part(ctx context.Context, object id.Object, since kernel.Tip, most int) (kernel.Part, error) {
+func (d told) Part(ctx context.Context, object id.Object, since lineage.Tip, most int) (kernel.Part, error) {
 	p, err := d.Dispatcher.Part(ctx, object, since, most)
 	d.hide(&p.To.Runs)
 	return p, err
@@ -93,7 +93,7 @@ func (r *run) close(commits []byte) []byte {
 	}
 	o, _ := r.storage.Load(r.ctx, object)
 	if at := lineage.Position(o.Position); at != 0 && at < lineage.Position(all[0].Position) {
-		all[0].Sequence, all[0].Incarnation = uint64(at), kernel.PlaceOf(o.ObjectInfo).Session
+		all[0].Sequence, all[0].Incarnation = uint64(at), lineage.CommitIDOf(o.ObjectInfo).Session
 	}
 	closed, err := kernelside.EncodeCommits(all)
 	if err != nil {

@@ -226,11 +226,11 @@ func (d told) Open(object id.Object, epoch uint64) {
 	d.opened.Store(true)
 }
 
-func (d told) Yield(ctx context.Context, object id.Object) (kernel.Tip, error) {
+func (d told) Yield(ctx context.Context, object id.Object) (lineage.Tip, error) {
 	d.opened.Store(false)
 	tip, err := d.Dispatcher.Yield(ctx, object)
 	d.say("%s yields at %v: %v", d.name, tip.Position, err)
-	d.hide(&tip.Runs)
+	d.hide(&tip.Sessions)
 	return tip, err
 }
 
@@ -266,7 +266,7 @@ func (d disk) Commit(ctx context.Context, commits []storage.Commit) []error {
 	}
 	results := d.Storage.Commit(ctx, commits)
 	if results[len(results)-1] == nil {
-		d.world.judge.stored(d.run, kernel.PlaceOf(before[0]), commits)
+		d.world.judge.stored(d.run, lineage.CommitIDOf(before[0]), commits)
 		if d.silent && d.chance(40, "unacknowledged %s", d.name) == 0 {
 			d.say("%s does not hear that a commit was stored", d.name)
 			d.restarts.Add(1)

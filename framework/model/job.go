@@ -1,0 +1,40 @@
+package model
+
+import (
+	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/id"
+)
+
+// JobCall returns the call that runs a job's function. waits becomes Job.Waits.
+func JobCall(object id.Object, requestID string, j *jobs.Job, waits func()) Call {
+	return Call{
+		Object:    object,
+		Method:    JobMethod,
+		RequestID: requestID,
+		Body:      j.Argument(),
+		Job: &Job{
+			Key:     j.Key(),
+			ID:      j.RunKey(),
+			Name:    j.Name,
+			Run:     j.Run,
+			Due:     j.Planned(),
+			Attempt: j.Attempt(),
+			Answer:  j.Answer != nil,
+			Waits:   waits,
+		},
+	}
+}
+
+// StaysScheduled reports whether a run that ended with err does not count as an attempt, because the station could not
+// run the job or does not know the outcome. A run with side effects always counts.
+func (j *Job) StaysScheduled(err error) bool {
+	if j.SideEffects {
+		return false
+	}
+	switch errs.KindOf(err) {
+	case errs.Busy, errs.Unavailable, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:
+		return true
+	}
+	return !j.Began
+}

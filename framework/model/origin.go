@@ -1,0 +1,51 @@
+package model
+
+import (
+	"bytes"
+	"encoding/json"
+	"strconv"
+
+	"github.com/dbbasic/station/sdk/errs"
+	"github.com/dbbasic/station/sdk/storage"
+)
+
+// WithOrigin adds the request id and the script's version to the fields of a log entry, which are a JSON object or nil.
+// It replaces fields with these names, so that a script cannot forge them. An empty id and version 0 are omitted.
+func WithOrigin(fields []byte, requestID string, version uint64) ([]byte, error) {
+	if requestID == "" && version == 0 {
+		return fields, nil
+	}
+	fields, err := withoutOrigin(fields)
+	if err != nil {
+		return nil, err
+	}
+	b := make([]byte, 0, len(fields)+len(requestID)+64)
+	if requestID != "" {
+		b = strconv.AppendQuote(append(b, `,"request_id":`...), requestID) // Go and JSON quote a valid id alike
+	}
+	if version > 0 {
+		b = strconv.AppendUint(append(b, `,"`+storage.VersionField+`":`...), version, 10)
+	}
+	b[0] = '{'
+	if len(fields) > len("{}") {
+		return append(append(b, ','), fields[1:]...), nil
+	}
+	return append(b, '}'), nil
+}
+
+func withoutOrigin(fields []byte) ([]byte, error) {
+	if !bytes.Contains(fields, []byte(`"request_id"`)) && !bytes.Contains(fields, []byte(`"`+storage.VersionField+`"`)) {
+		return fields, nil
+	}
+	var all map[string]json.RawMessage
+	if err := json.Unmarshal(fields, &all); err != nil {
+		return nil, errs.Wrap(errs.Internal, "model.WithOrigin", err, "The fields of a log entry are not a JSON object.")
+	}
+	delete(all, "request_id")
+	delete(all, storage.VersionField)
+	cleaned, err := json.Marshal(all)
+	if err != nil {
+		return nil, errs.Wrap(errs.Internal, "model.WithOrigin", err, "The fields of a log entry cannot be encoded.")
+	}
+	return cleaned, nil
+}
