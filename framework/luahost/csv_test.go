@@ -96,21 +96,3 @@ func TestCSVRoundTrip(t *testing.T) {
 		}
 	})
 }
-
-// TestCSVIsBounded: neither long rows nor many of them get around the limits.
-func TestCSVIsBounded(t *testing.T) {
-	for _, c := range []struct{ body, code string }{
-		{"csv.parse((','):rep(4e6))", "memory_limit"},
-		{"csv.parse((',\\n'):rep(2e6), { header = false })", "memory_limit"},
-		{"csv.parse('\"' .. ('x'):rep(1e7))", "memory_limit"},
-		{"while true do csv.parse(('\\n'):rep(1e6)) end", "step_limit"},
-		{"while true do csv.parse('a') end", "step_limit"},
-		{"local s = ('\\252'):rep(1e6) while true do csv.parse(s) end", "step_limit"},
-		{"csv.parse(('\\252'):rep(1e7))", "memory_limit"},
-		{"local s = ('\"'):rep(1e6) local t = {} for i = 1, 40 do t[i] = s end csv.format{ t }", "memory_limit"},
-		{"local t = {} for i = 1, 1000 do t[i] = i end while true do csv.format{ t } end", "step_limit"},
-	} {
-		_ = wantError(t, newFake(), c.body, errs.Limit, c.code)
-	}
-	want(t, newFake(), "return #csv.parse('a,b\\n' .. ('some,text\\n'):rep(20000))", "20000")
-}

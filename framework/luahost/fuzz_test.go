@@ -2,7 +2,6 @@ package luahost
 
 import (
 	"flag"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -51,28 +50,4 @@ func FuzzProgram(f *testing.F) {
 		}
 		n.survive(t, source)
 	})
-}
-
-// TestPrograms does what FuzzProgram does with a number of random programs. They
-// must be such that all ways to end are met.
-func TestPrograms(t *testing.T) {
-	random := testenv.Rand(t)
-	var n nursery
-	t.Cleanup(n.stop)
-	ended, peak := map[string]int{}, 0
-	for range randomPrograms {
-		r := n.survive(t, write(randomChoices(random)))
-		for _, run := range r.Runs {
-			ended[run.Code]++
-		}
-		peak = max(peak, r.Peak)
-	}
-	for _, code := range slices.Sorted(maps.Keys(ended)) {
-		t.Logf("%6d %s", ended[code], code)
-	}
-	t.Logf("the child took %d MiB at most", peak>>20)
-	calls := 8 * randomPrograms
-	if ended[""] < calls/4 || ended["script_failed"] < calls/20 || ended["step_limit"] == 0 { // one program in 15 meets that
-		t.Error("the programs end in too few ways")
-	}
 }

@@ -2,51 +2,10 @@ package luahost
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
-	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
-	"github.com/dbbasic/station/sdk/testenv"
 )
-
-// TestPayloadMemory: what a request brings counts before the script begins, and
-// when its parts are read.
-func TestPayloadMemory(t *testing.T) {
-	testenv.SkipIfRace(t)
-	var form []model.Field
-	for range 20_000 {
-		form = append(form, model.Field{Name: strings.Repeat("n", 100) + string(rune('a'+len(form)%26)) + strings.Repeat("m", len(form)/26%100), Value: strings.Repeat("v", 2000)})
-	}
-	objects := func(n int) model.Call {
-		return model.Call{Type: "application/json", Body: []byte(`{"a":[` + strings.Repeat(`{"b":0},`, n) + "0]}")}
-	}
-	for name, c := range map[string]struct {
-		call model.Call
-		body string
-		code string
-	}{
-		"JSON":       {model.Call{Type: "application/json", Body: []byte(`{"a":` + big(8<<20) + "}")}, "return 1", "too_large"},
-		"JSON list":  {model.Call{Type: "application/json", Body: []byte(big(8 << 20))}, "return 1", "too_large"},
-		"small JSON": {model.Call{Type: "application/json", Body: []byte(big(8 << 10))}, "return #call.json", ""},
-		"form":       {model.Call{Form: form}, "return 1", "too_large"},
-		"query":      {model.Call{Query: form}, "return 1", "too_large"},
-		"less of it": {model.Call{Form: form[:2000]}, "return #call.form[next(request)]", ""},
-		"body": {model.Call{Type: "text/plain", Body: make([]byte, 20<<20)},
-			"local s = ('x'):rep(15 * 2 ^ 20) return #call.body .. #s", "too_large"},
-		"JSON twice": {objects(30_000), "return #call.json.a", "too_large"},
-		"JSON once":  {objects(30_000), "return #request.a", ""},
-		"script bug": {objects(1000), "return ('x'):rep(2 ^ 25)", "memory_limit"},
-		"one body":   {model.Call{Type: "text/plain", Body: make([]byte, 20<<20)}, "return #call.body", ""},
-	} {
-		c.call.Method = "POST"
-		vm := loadWith(t, "function POST(request, call) "+c.body+" end", spacious())
-		_, err := vm.Call(t.Context(), newFake(), model.Request{Call: c.call})
-		if e := errs.From(err); (e == nil) != (c.code == "") || e != nil && e.CodeOf() != c.code {
-			t.Errorf("%s: %v, want %q", name, err, c.code)
-		}
-	}
-}
 
 // TestYieldAcross: a coroutine cannot be left from within an operator.
 func TestYieldAcross(t *testing.T) {

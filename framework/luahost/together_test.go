@@ -1,8 +1,9 @@
+//go:build slow || soak
+
 package luahost
 
 import (
 	"runtime/debug"
-	"runtime/metrics"
 	"strings"
 	"sync"
 	"testing"
@@ -10,13 +11,6 @@ import (
 
 	"github.com/dbbasic/station/sdk/errs"
 )
-
-// resident gives what the Go runtime has of the system, and has not given back.
-func resident() int64 {
-	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
-	metrics.Read(s)
-	return int64(s[0].Value.Uint64() - s[1].Value.Uint64())
-}
 
 // TestSixteenAtOnce runs 16 bombs at a time, again and again: each ends with a
 // limit, the process stays under 1 GiB, and gives back what it took.

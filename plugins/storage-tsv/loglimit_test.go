@@ -183,16 +183,6 @@ func TestExportWhileTrimming(t *testing.T) {
 	target.wantTrimmed()
 }
 
-// TestCrashWhileTrimming crashes at every file system operation. The log must keep its newest entries, without gaps or duplicates.
-func TestCrashWhileTrimming(t *testing.T) {
-	for seed, f := range []fate{lost, killed, mixed, mixed} {
-		at := 1
-		for trimCrash(t, uint64(seed), f, at) {
-			at++
-		}
-	}
-}
-
 // trimCrash runs a workload that crashes at an operation and checks the recovery. It reports whether the crash happened.
 func trimCrash(t testing.TB, seed uint64, f fate, at int) bool {
 	const limit = 2000

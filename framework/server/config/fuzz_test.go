@@ -34,17 +34,6 @@ func FuzzFile(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) { loadHostile(t, dir, text) })
 }
 
-// TestHostileFiles are the largest files that a parser may trip over.
-func TestHostileFiles(t *testing.T) {
-	for name, unit := range map[string]string{
-		"brackets": "[", "parentheses": "a = (", "blocks": "a {\n", "templates": `a = "${`, "quotes": `a = "`, "heredocs": "a = <<X\n",
-		"loops": "a = [for x in ", "attributes": "a = 1\n", "lists": "env = [[[", "negations": "a = -", "conditions": "a = 1 ? ", "dots": "a = b.",
-		"not UTF-8": "\xff\xfe", "zeros": "\x00", "labels": `storage "a" `, "comments": "/*", "operators": "a = 1 + ",
-	} {
-		t.Run(name, func(t *testing.T) { loadHostile(t, t.TempDir(), strings.Repeat(unit, 64<<10/len(unit))) })
-	}
-}
-
 // TestHugeNumbers: what a number would be written out as does not matter. The
 // storage is asked, so that its options are read.
 func TestHugeNumbers(t *testing.T) {

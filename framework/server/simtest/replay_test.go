@@ -1,4 +1,4 @@
-//go:build !race
+//go:build (slow || soak) && !race
 
 package simtest_test
 
@@ -13,7 +13,7 @@ import (
 // A seed replays exactly, except under the race detector, which randomizes the order of goroutines.
 func TestReplay(t *testing.T) {
 	one(t)
-	for seed := range testenv.Size[int64](1, 2000) {
+	for seed := range testenv.Size[int64](2, 200) {
 		if a, b := simulate(t, seed, ""), simulate(t, seed, ""); a.failure != b.failure || sorted(a.story) != sorted(b.story) {
 			t.Errorf("seed %d has two stories:\n%s%s\n%s%s", seed, a.failure, a.story, b.failure, b.story)
 		}

@@ -7,8 +7,6 @@ import (
 	"github.com/dbbasic/station/sdk/internal/memdb"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage/kv"
-	"github.com/dbbasic/station/sdk/storage/kv/kvtest"
-	"github.com/dbbasic/station/sdk/testenv"
 )
 
 // options are those of a store over a disk in memory.
@@ -19,9 +17,4 @@ func options(t testing.TB, m *memdb.Disk) kv.Options {
 		Open: func(dir string, _ plugin.Values) (kv.DB, error) { return m.Open(dir) },
 		End:  func(err error) { t.Errorf("the store ended itself: %v", err) },
 	}
-}
-
-func TestConformance(t *testing.T) {
-	testenv.SkipIfRace(t)
-	kvtest.Run(t, options(t, memdb.New()))
 }

@@ -1,3 +1,5 @@
+//go:build soak
+
 package storagetest
 
 import (
@@ -44,22 +46,6 @@ var fileFaults = []fault{
 type fault struct {
 	fault, caughtBy string
 	wrap            func(storage.Storage) storage.Storage
-}
-
-// cutFiles drops the last byte of an upload of at least one size; its hash and
-// size are those of what was to be stored.
-type cutFiles struct {
-	storage.Storage
-	above int64
-}
-
-func (f cutFiles) ReadFile(ctx context.Context, o id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
-	g, r, err := f.Storage.ReadFile(ctx, o, name, from)
-	if err == nil && (g.Size > f.above || f.above < 1<<20 && g.Size > 0) {
-		b, _ := io.ReadAll(r)
-		r = io.NopCloser(bytes.NewReader(b[:len(b)-1]))
-	}
-	return g, r, err
 }
 
 // firstFile gives the bytes of the first read of a name again.

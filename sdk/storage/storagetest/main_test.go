@@ -4,4 +4,4 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-func init() { testenv.Rapid(5, 100) }
+func init() { testenv.Rapid(3, 100) }

@@ -1,6 +1,7 @@
 package storagetest
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
@@ -144,4 +145,20 @@ func TestReadChunk(t *testing.T) {
 			t.Errorf("%s: %d, %v, %v; want %d, %v, %v", what, n, end, err, c.n, c.end, c.want)
 		}
 	}
+}
+
+// cutFiles drops the last byte of an upload of at least one size; its hash and
+// size are those of what was to be stored.
+type cutFiles struct {
+	storage.Storage
+	above int64
+}
+
+func (f cutFiles) ReadFile(ctx context.Context, o id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
+	g, r, err := f.Storage.ReadFile(ctx, o, name, from)
+	if err == nil && (g.Size > f.above || f.above < 1<<20 && g.Size > 0) {
+		b, _ := io.ReadAll(r)
+		r = io.NopCloser(bytes.NewReader(b[:len(b)-1]))
+	}
+	return g, r, err
 }

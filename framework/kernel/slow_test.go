@@ -1,0 +1,88 @@
+//go:build slow || soak
+
+package kernel_test
+
+import (
+	"testing"
+
+	"github.com/dbbasic/station/framework/kernel"
+	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// What an object is counted with is about what it takes.
+func TestWeightIsTrue(t *testing.T) {
+	testenv.SkipIfRace(t)
+	for name, source := range map[string]string{
+		"small": `function GET() state.set("k", 1) end`,
+		"keys":  `function GET() for i = 1, 1000 do state.set("key" .. i, i) end end`,
+		"gone":  `function GET() for i = 1, 1000 do state.set("key" .. i, i) end end function PUT() for i = 1, 1000 do state.delete("key" .. i) end end`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			const objects = 60
+			limits := kernel.DefaultLimits()
+			limits.Warm = 1 << 40
+			m := storagetest.NewMemory()
+			s := newStationOver(t, m, limits)
+			p := compile(t, source)
+			for i := range objects {
+				s.Serve(numbered(i), kernel.Source{Version: 1, Program: p})
+				if _, err := s.call(numbered(i), "GET"); err != nil {
+					t.Fatal(err)
+				}
+				if name == "gone" {
+					if _, err := s.call(numbered(i), "PUT"); err != nil {
+						t.Fatal(err)
+					}
+				}
+			}
+			var counted int
+			until(t, "all rest", func() bool {
+				_, counted = s.Warm(numbered(0))
+				return counted > 0 && s.Inflight(numbered(objects-1)) == 0
+			})
+			warm := heap()
+			for i := range objects {
+				s.Cool(numbered(i))
+			}
+			took := warm - heap()
+			t.Logf("%d bytes an object, counted as %d", took/objects, counted/objects)
+			if counted < took/2 || counted > 3*took {
+				t.Errorf("%d bytes are counted as %d", took, counted)
+			}
+		})
+	}
+}
+
+// Objects that were called once do not stay in memory, and answer as before.
+func TestManyObjectsNeedTheBudgetOnly(t *testing.T) {
+	testenv.SkipIfRace(t)
+	objects, budget := testenv.Size(2_500, 10_000), testenv.Size(2<<20, 8<<20)
+	limits := kernel.DefaultLimits()
+	limits.Warm = budget
+	s := newStation(t, limits, nil)
+	p := compile(t, `function GET(r) if r.set then state.set("v", r.set .. string.rep("x", 100)) end return state.get("v") end`)
+	for i := range objects {
+		s.Serve(numbered(i), kernel.Source{Version: 1, Program: p})
+		if _, err := s.call(numbered(i), "GET", model.Field{Name: "set", Value: "first"}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	before := heap()
+	for i := range objects { // reads add nothing to the store
+		if r, err := s.call(numbered(i), "GET"); err != nil || len(r.Body) != 105 {
+			t.Fatalf("object %d: %q, %v", i, r.Body, err)
+		}
+	}
+	until(t, "the budget holds", func() bool { _, all := s.Warm(numbered(0)); return all <= budget })
+	if warm, all := s.Warm(numbered(0)); warm || all == 0 {
+		t.Errorf("the first object is warm: %v; %d bytes are", warm, all)
+	}
+	if warm, _ := s.Warm(numbered(objects - 1)); !warm {
+		t.Error("the last object is cold")
+	}
+	if grown := heap() - before; grown > 2*budget {
+		t.Errorf("the heap grew by %d bytes under a budget of %d", grown, budget)
+	}
+}

@@ -1,0 +1,51 @@
+//go:build slow || soak
+
+package engine_test
+
+import (
+	"runtime"
+	"testing"
+)
+
+// TestAccount compares three figures of what a call made and kept: what was
+// charged is never less than what the walk finds, and the walk finds what the
+// process took for it, from seven tenths to the double.
+func TestAccount(t *testing.T) {
+	for name, body := range map[string]string{
+		"tables":         "for i = 1, 20000 do kept[i] = {} end",
+		"records":        "for i = 1, 5000 do kept[i] = { name = 'x', at = i + 0.5, on = true } end",
+		"grown records":  "for i = 1, 5000 do local r = {} r.name = 'x' r.at = i + 0.5 kept[i] = r end",
+		"lists":          "for i = 1, 5000 do kept[i] = { i + 0.5, i + 1.5, i + 2.5, i + 3.5 } end",
+		"appended":       "for i = 1, 2000 do local t = {} for j = 1, 40 do t[j] = true end kept[i] = t end",
+		"inserted":       "for i = 1, 200000 do table.insert(kept, true) end",
+		"closures":       "for i = 1, 20000 do kept[i] = function() return i, kept end end",
+		"numbers":        "for i = 1, 100000 do kept[i] = i + 0.5 end",
+		"short texts":    "for i = 1, 50000 do kept[i] = 'n' .. i end",
+		"long texts":     "for i = 1, 20000 do kept[i] = ('x'):rep(100) .. i end",
+		"keys":           "for i = 1, 50000 do kept['n' .. i] = true end",
+		"number keys":    "for i = 1, 50000 do kept[-i] = true end",
+		"table keys":     "for i = 1, 20000 do kept[{}] = true end",
+		"deleted keys":   "for i = 1, 50000 do kept['n' .. i] = true kept['n' .. i] = nil end",
+		"deleted later":  "for i = 1, 50000 do kept['n' .. i] = true end for i = 1, 50000 do kept['n' .. i] = nil end",
+		"deleted tables": "for i = 1, 20000 do local k = {} kept[k] = true kept[k] = nil end",
+		"rawset":         "for i = 1, 50000 do rawset(kept, 'n' .. i, true) end",
+		"coroutines":     "for i = 1, 90 do kept[i] = coroutine.create(function() end) end",
+		"decoded":        "kept[1] = json.decode('[' .. ('{\"a\":1.5,\"b\":[1,2,3]},'):rep(3000) .. '1]')",
+	} {
+		vm := load(t, "local kept = {} function GET() "+body+" end function HEAD() return kept end")
+		found, before := vm.Measure(), inUse()
+		vm.Forget()
+		call(t, vm)
+		charged, _ := vm.Charged()
+		took := inUse() - before
+		found = vm.Measure() - found
+		runtime.KeepAlive(vm)
+		if charged < found*9/10 {
+			t.Errorf("%s: %d bytes were charged, the walk finds %d", name, charged, found)
+		}
+		if found < took*7/10 || found > took*2 {
+			t.Errorf("%s: the walk finds %d bytes, the process took %d", name, found, took)
+		}
+		t.Logf("%s: charged %d, found %d, took %d", name, charged, found, took)
+	}
+}

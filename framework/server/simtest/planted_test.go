@@ -1,0 +1,34 @@
+//go:build soak
+
+package simtest_test
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/dbbasic/station/sdk/testenv"
+)
+
+// The judge finds faults that are planted.
+func TestPlantedFaults(t *testing.T) {
+	testenv.SkipIfRace(t)
+	one(t)
+	for _, fault := range []string{plantGap, plantAsk, plantShort, plantDrop} {
+		t.Run(fault, func(t *testing.T) { noticed(t, fault, 0, 1) })
+	}
+	t.Run(plantAlone, func(t *testing.T) { noticed(t, plantAlone, int64(conflicts), int64(kinds)) })
+	for _, k := range []kind{forgetful, restored, powerless, cloned} {
+		t.Run(fmt.Sprint(plantRuns, ", ", k), func(t *testing.T) { noticed(t, plantRuns, int64(k), int64(kinds)) })
+	}
+}
+
+// noticed runs histories with a planted fault until one of them fails.
+func noticed(t *testing.T, fault string, first, every int64) {
+	for n := range int64(200) {
+		if o := simulate(t, first+n*every, fault); o.failure != "" {
+			t.Logf("seed %d: %s", first+n*every, o.failure)
+			return
+		}
+	}
+	t.Error("nobody noticed")
+}
