@@ -79,10 +79,10 @@ func TestConsoleLostStation(t *testing.T) {
 	c.AwaitServing(t, lost, shop, shop, shop)
 	least := c.Request(http.MethodPost, lost, "/objects/shop", "").Count
 	mend()
-	o.reads("Changes that were set aside")
-	its := asideCount(c, t, seen)
+	o.reads("Two stations changed the same values")
+	its := conflictCount(c, t, seen)
 	if its < least { // a call that hung on its way to the station may have run since
-		t.Errorf("%d is set aside, and the station had counted to %d", its, least)
+		t.Errorf("the conflict has %d, and the station had counted to %d", its, least)
 	}
 	o.press("Show")
 	o.reads(fmt.Sprintf("count\n%d", its))
@@ -116,8 +116,8 @@ func TestConsoleLostStation(t *testing.T) {
 	lone.reads("The station station3 has a problem with its cluster.") // and nothing of the others, which do not talk to it
 }
 
-// asideCount gives the count in the only change that was set aside.
-func asideCount(c *stationtest.Cluster, t *testing.T, at *stationtest.Member) int {
+// conflictCount returns the count in the only conflict.
+func conflictCount(c *stationtest.Cluster, t *testing.T, at *stationtest.Member) int {
 	t.Helper()
 	var list struct {
 		Conflicts []struct {
@@ -125,7 +125,7 @@ func asideCount(c *stationtest.Cluster, t *testing.T, at *stationtest.Member) in
 		}
 	}
 	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts", ""); json.Unmarshal([]byte(a.Body), &list) != nil || len(list.Conflicts) != 1 {
-		t.Fatalf("set aside are %s", a.Body)
+		t.Fatalf("conflicts: %s", a.Body)
 	}
 	var change struct{ State struct{ Count int } }
 	if a := c.Request(http.MethodGet, at, "/api/cluster/conflicts/"+url.PathEscape(list.Conflicts[0].ID), ""); json.Unmarshal([]byte(a.Body), &change) != nil {

@@ -35,7 +35,7 @@ func TestConsoleMendsACall(t *testing.T) {
 	post(s, "shop", `{"cups": "two"}`, http.StatusInternalServerError)
 	o.open("o/shop")
 	o.press("Calls 1")
-	o.press("Repeat")
+	o.press("Replay")
 	o.reads("500 Server Error")
 	o.looksGood()
 	do(t, o.ctx, chromedp.EmulateViewport(1400, 900))
@@ -53,12 +53,12 @@ func TestConsoleMendsACall(t *testing.T) {
 	o.keys("s", chromedp.ModifierCtrl)
 	o.reads("Version 2 is live")
 	o.focus("Calls") // without a number of errors
-	o.press("Repeat for real")
-	o.press("Repeat")
-	o.focus("Repeat for real") // nobody can go there before the call has ended
+	o.press("Replay for real")
+	o.press("Replay")
+	o.focus("Replay for real") // nobody can go there before the call has ended
 	hasKey(s, "shop", "orders", "1")
-	o.press("Repeat for real")
-	o.press("Repeat")
+	o.press("Replay for real")
+	o.press("Replay")
 	o.reads("was already replayed at")
 	o.press("Cancel")
 	hasKey(s, "shop", "orders", "1")

@@ -12,10 +12,10 @@ import (
 
 const summaryPath = "/health/summary"
 
-// errNotWell has no message: what is printed says all.
-var errNotWell = errors.New("")
+// errUnhealthy has no message: what is printed says all.
+var errUnhealthy = errors.New("")
 
-// printHealth says whether all is well. If not, it fails, so that scripts can act.
+// printHealth prints the health summary. It fails if there are problems, so that scripts can react.
 func printHealth(c *call) error {
 	all, err := c.whole(summaryPath, "problems")
 	if err != nil {
@@ -31,7 +31,7 @@ func printHealth(c *call) error {
 		return err
 	}
 	if s.State != "ok" {
-		return errNotWell
+		return errUnhealthy
 	}
 	return nil
 }

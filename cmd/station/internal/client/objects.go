@@ -117,7 +117,7 @@ func saveSource(c *call) error {
 	sent.Author, sent.Message = c.text("author"), c.text("message")
 	err = c.change(c.arg(0), request{method: http.MethodPut, path: c.object + "/source", json: sent})
 	if err == nil {
-		c.tellTrouble()
+		c.printSourceError()
 	}
 	return err
 }
@@ -237,9 +237,9 @@ func (c *call) sourceError(object string) (*apitypes.SourceError, error) {
 	return answer.Metadata.SourceError, err
 }
 
-// tellTrouble says why the script's file holds something else than the version that is live. That takes a request, so
+// printSourceError says why the script's file holds something else than the version that is live. That takes a request, so
 // programs are not told.
-func (c *call) tellTrouble() {
+func (c *call) printSourceError() {
 	if !cli.IsTerminal(c.ErrOrStderr()) {
 		return
 	}

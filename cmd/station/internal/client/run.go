@@ -35,7 +35,7 @@ func runObject(c *call) error {
 	}
 	defer resp.Body.Close() //nolint:errcheck // it was only read
 	err = c.printResult(resp)
-	c.tellTrouble()
+	c.printSourceError()
 	return err
 }
 

@@ -10,24 +10,24 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// topPause is how long figures stand on a terminal before they are asked for again.
+// topPause is the refresh interval on a terminal.
 const topPause = 2 * time.Second
 
-// figuresKept is how many minutes a station has figures of.
-const figuresKept = 60
+// statsMinutes is how many minutes of stats a station keeps.
+const statsMinutes = 60
 
 // printTop prints which objects are worst, and on a terminal again and again until it is interrupted.
 func printTop(c *call) error {
 	out := c.OutOrStdout()
 	screen := cli.NewScreen(out)
 	if screen == nil || c.is("once") || c.text("output") != cli.Table {
-		return c.printFigures()
+		return c.printStats()
 	}
 	defer c.SetOut(out)
 	for shown := false; ; shown = true {
 		var b bytes.Buffer
 		c.SetOut(&b)
-		err := c.printFigures()
+		err := c.printStats()
 		if shown && passing(err) {
 			cli.PrintError(&b, err)
 			err = nil
@@ -45,7 +45,7 @@ func printTop(c *call) error {
 	}
 }
 
-func (c *call) printFigures() error {
+func (c *call) printStats() error {
 	path := query("/api/stats", "sort", c.text("sort"))
 	if since := c.text("since"); since != "" {
 		path = query(path, "since", moment(since))
@@ -71,7 +71,7 @@ func (c *call) printFigures() error {
 		}
 		fmt.Fprintln(notes)
 	}
-	if since := c.text("since"); since != "" && len(f.Total.CallsByMinute) >= figuresKept {
+	if since := c.text("since"); since != "" && len(f.Total.CallsByMinute) >= statsMinutes {
 		fmt.Fprintf(notes, "Stats cover the last hour only. \"station logs --level error --since %s\" has older errors.\n",
 			cli.Visible(since, ""))
 	}

@@ -1,4 +1,4 @@
-// What came of a call: the answer, and what it would change, send and log if it was only tried.
+// Shows the outcome of a call: its response and, for a dry run, what it would change, send and log.
 import { html, useMemo, useState } from '../lib/preact.js';
 import { Raster, isRaster } from './ui.js';
 import { pageOf } from './route.js';
@@ -106,7 +106,7 @@ const File = ({ id, row }) =>
 
 function Mail({ mail }) {
   const to = [mail.to].flat().join(', ');
-  return html`<p>Mail to ${to}: <b>${mail.subject}</b></p>
+  return html`<p>Email to ${to}: <b>${mail.subject}</b></p>
     <${Text} text=${mail.text || mail.html || ''} lines=${6} />`;
 }
 
@@ -121,18 +121,18 @@ const Job = ({ id, row }) =>
     ${row.payload !== undefined && !row.mail && !row.request && html`<div><ins>${inLine(row.payload)}</ins></div>`}
   </li>`;
 
-// WouldChange says what a call that was tried would have done.
-function WouldChange({ id, tried }) {
-  const all = [...tried.state, ...tried.files];
+// WouldChange lists the effects that a dry run would have had.
+function WouldChange({ id, dryRun }) {
+  const all = [...dryRun.state, ...dryRun.files];
   const changes = [...all.filter(c => c.object_id === id), ...all.filter(c => c.object_id !== id)];
-  const sends = tried.jobs.filter(j => j.mail || j.request);
-  const jobs = tried.jobs.filter(j => !j.mail && !j.request);
-  const nothing = !changes.length && !tried.jobs.length;
+  const sends = dryRun.jobs.filter(j => j.mail || j.request);
+  const jobs = dryRun.jobs.filter(j => !j.mail && !j.request);
+  const nothing = !changes.length && !dryRun.jobs.length;
   return html`${nothing && html`<p class="quiet nothing">It would change nothing.</p>`}
     <${Part} title="Would change" list=${changes}>${row => ('key' in row ? html`<${Key} key=${row.object_id + row.key} id=${id} row=${row} />` : html`<${File} key=${row.object_id + '/' + row.name} id=${id} row=${row} />`)}<//>
     <${Part} title="Would send" list=${sends}>${row => html`<${Job} key=${row.name} id=${id} row=${row} />`}<//>
     <${Part} title="Would run later" list=${jobs}>${row => html`<${Job} key=${row.name} id=${id} row=${row} />`}<//>
-    ${tried.omitted > 0 && html`<p class="quiet">The station left out ${count(tried.omitted, 'other change')}.</p>`}`;
+    ${dryRun.omitted > 0 && html`<p class="quiet">The station left out ${count(dryRun.omitted, 'other change')}.</p>`}`;
 }
 
 function Headers({ headers }) {
@@ -142,14 +142,14 @@ function Headers({ headers }) {
   </details>`;
 }
 
-// Outcome shows a call that was tried, or made: answer, log, and changes if it was tried.
+// Outcome shows the response and the log of a call, and the changes of a dry run.
 export function Outcome({ id, call }) {
   const { response: answer, log } = call;
   const fault = faultOf(answer);
   const lines = call.state?.length + call.jobs?.length ? 12 : 24; // what the call would change is worth more
   return html`${answer && (fault?.line ? html`<${Fault} id=${id} fault=${fault} />` : html`<${Body} answer=${answer} lines=${lines} />`)}
     ${answer?.body_truncated && html`<p class="quiet">The rest of the answer is left out.</p>`}
-    ${call.state && answer && html`<${WouldChange} id=${id} tried=${call} />`}
+    ${call.state && answer && html`<${WouldChange} id=${id} dryRun=${call} />`}
     <${Part} title=${call.state ? 'Would log' : 'Logged'} of="entries" list=${log || []}>${(e, i) => html`<${Entry} key=${i} e=${e} object=${id} small />`}<//>
     ${answer && html`<${Headers} headers=${answer.headers} />`}`;
 }

@@ -9,20 +9,20 @@ import { Chart } from './charts.js';
 import { Entry } from './entry.js';
 import { JsonText } from './text.js';
 import { Fault, toneOf } from './answer.js';
-import { logOf } from './trial.js';
-import { repeatCall } from './try.js';
+import { logOf } from './dryrun.js';
+import { replayCall } from './try.js';
 
 const read = id => Promise.all([ask(object(id, '/calls')), ask('/api/stats?' + query({ object: id }))]);
 
-// useCalls gives [{ calls, figures }, error]. Both are read again when the station has answered calls since.
+// useCalls gives [{ calls, stats }, error]. Both are read again when the station has answered calls since.
 function useCalls(id) {
   const [state, setState] = useState([]);
   useEffect(() => {
-    let seen; // the figures of all objects
+    let seen; // the stats of all objects
     let over = false;
     const load = () =>
       read(id).then(
-        ([{ calls }, figures]) => over || setState([{ calls, figures }]),
+        ([{ calls }, stats]) => over || setState([{ calls, stats }]),
         error => over || setState(([old]) => [old, error]),
       );
     const end = follow(event => {
@@ -38,10 +38,10 @@ function useCalls(id) {
   return state;
 }
 
-function Charts({ figures }) {
-  const [row] = figures.objects;
+function Charts({ stats }) {
+  const [row] = stats.objects;
   if (!row) return null;
-  const since = Date.parse(figures.since);
+  const since = Date.parse(stats.since);
   return html`<div class="charts">
     <${Chart} title="Errors per minute" tone="err" since=${since} values=${row.errors_by_minute} format=${number} />
     <${Chart} title="Calls per minute" since=${since} values=${row.calls_by_minute} format=${number} />
@@ -66,9 +66,9 @@ function Call({ id, call }) {
       <td class="wide">${call.source_version && 'v' + call.source_version}</td>
       <td class="fill">${fault && html`<${Fault} id=${id} fault=${fault} />`}</td>
       <td class="act">
-        ${call.replayed_as && html`<small>repeated</small>`}
+        ${call.replayed_as && html`<small>replayed</small>`}
         ${call.replay_warning && html`<small class="warn" title=${call.replay_warning}>side effects</small>`}
-        ${call.replayable && html`<button onClick=${() => repeatCall(id, call)}>Repeat</button>`}
+        ${call.replayable && html`<button onClick=${() => replayCall(id, call)}>Replay</button>`}
       </td>
     </tr>
     ${open && html`<tr class="inside"><td colspan="8"><${Details} id=${id} call=${call} /></td></tr>`}`;
@@ -99,7 +99,7 @@ function Details({ id, call }) {
   const { log } = details;
   const { replayed_as, replay_error, replay_warning } = call;
   return html`<div class="details">
-    ${replayed_as && html`<p>It was repeated for real. <a href=${pageOf.logs({ request_id: replayed_as })}>See what that logged</a></p>`}
+    ${replayed_as && html`<p>It was replayed for real. <a href=${pageOf.logs({ request_id: replayed_as })}>See what that logged</a></p>`}
     ${replay_warning && html`<p class="warn">${replay_warning}</p>`}
     ${replay_error && html`<p class="quiet">It cannot be replayed: ${replay_error}</p>`}
     <${Sent} call=${details.call} />
@@ -129,7 +129,7 @@ export function Calls({ id }) {
   const choice = (name, title) =>
     html`<button aria-pressed=${wanted === name} onClick=${() => setParams({ show: name })}>${title}</button>`;
   return html`<div class="calls scroll">
-    <${Charts} figures=${state.figures} />
+    <${Charts} stats=${state.stats} />
     <div class="bar">
       <div class="choice">${choice('failed', `Failed ${failed.length}`)}${choice('all', `All ${list.length}`)}</div>
       ${fresh > 0 && html`<button onClick=${() => setShown(calls)}>${count(fresh, 'new call')}</button>`}

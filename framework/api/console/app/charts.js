@@ -12,7 +12,7 @@ function ceiling(top) {
   return [1, 2, 5, 10].map(n => n * power).find(n => n >= top);
 }
 
-// lastMinute estimates the figure of the 60 seconds until now: that of the minute that has begun, with a share of the one before. A duration
+// lastMinute estimates the value for the 60 seconds until now: that of the minute that has begun, with a share of the one before. A duration
 // has no shares.
 function lastMinute(values, since, isDuration) {
   const [before, current] = [0, ...values].slice(-2);
@@ -21,7 +21,7 @@ function lastMinute(values, since, isDuration) {
   return Math.round(current + before * Math.max(0, Math.min(1, 1 - passed)));
 }
 
-// Chart draws one number for each minute from since (in ms) on, as bars. The figure above them is that of the last minute, or of the one that
+// Chart draws one number for each minute from since (in ms) on, as bars. The number above them is that of the last minute, or of the one that
 // somebody points at. format writes a number.
 export function Chart({ title, values, since, format, isDuration, tone = '' }) {
   const box = useRef();

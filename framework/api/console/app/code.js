@@ -172,8 +172,8 @@ function useSaveKey(save) {
 
 // mistakeOfFile is why an object has no version yet: its file does not load.
 function mistakeOfFile(meta, live) {
-  const trouble = !live.version && meta?.source_error;
-  return trouble?.line ? { message: trouble.message, line: trouble.line, of: live.source } : null;
+  const sourceError = !live.version && meta?.source_error;
+  return sourceError?.line ? { message: sourceError.message, line: sourceError.line, of: live.source } : null;
 }
 
 const placeOf = (mistake, path) => lineIn(path, mistake.message, mistake.line);

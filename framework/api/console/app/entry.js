@@ -82,7 +82,7 @@ function Fields({ e, small }) {
 
 const kinds = new WeakMap();
 
-// kindOf is the same for entries that say the same. Words with a digit in the fields are ids and figures, which may differ. Another word may
+// kindOf is the same for entries that say the same. Words with a digit in the fields are ids and numbers, which may differ. Another word may
 // not: somebody looks for the one entry that has it.
 export function kindOf(e) {
   if (!kinds.has(e)) {

@@ -152,15 +152,15 @@ const flood = 60e3; // ms
 // entries, too: a script that fails at each call mostly logs something before.
 function together(list) {
   const rows = [];
-  const troubles = new Map(); // the last row of each kind
+  const lastOfKind = new Map(); // the last row of each kind
   for (const e of list) {
     const kind = kindOf(e);
-    const newer = troubles.get(kind);
+    const newer = lastOfKind.get(kind);
     if (rows.length && kindOf(rows.at(-1)[0]) === kind) rows.at(-1).push(e);
     else if (newer && Date.parse(newer.at(-1).timestamp) - Date.parse(e.timestamp) < flood) newer.push(e);
     else {
       rows.push([e]);
-      if (e.level !== 'INFO' && e.level !== 'DEBUG') troubles.set(kind, rows.at(-1));
+      if (e.level !== 'INFO' && e.level !== 'DEBUG') lastOfKind.set(kind, rows.at(-1));
     }
   }
   return rows;

@@ -3,7 +3,7 @@ import { html, signal, useEffect, useRef } from '../lib/preact.js';
 import { ask, object } from './api.js';
 import { go, pageOf, params } from './route.js';
 import { drafts, keepDraft } from './drafts.js';
-import { byID, errorsOf, isFailing, troubles } from './store.js';
+import { byID, errorsOf, isFailing, problemsByID } from './store.js';
 import { Name, number } from './words.js';
 import { Empty, Icon, Failure, Menu, Waiting, later, say, sure, useIsHere, useLoad } from './ui.js';
 import { Handle } from './resize.js';
@@ -61,24 +61,24 @@ export function ObjectPage({ id, tab, rest }) {
       </nav>
     </header>
     <div class="part" hidden=${tries && isPhone.value}>
-      ${meta?.source_error && html`<${Trouble} id=${id} trouble=${meta.source_error} />`}
+      ${meta?.source_error && html`<${SourceError} id=${id} error=${meta.source_error} />`}
       <${Part} id=${id} rest=${rest} path=${path} fresh=${fresh} meta=${meta} onSaved=${again} />
     </div>
     ${tries && html`<${Handle} panel="try" label="Width of the panel" right /><div class="beside" onClick=${e => e.target.closest('a') && showParts()}><${Try} id=${id} meta=${meta} /></div>`}
   </div>`;
 }
 
-// Tab leads to a part of the object, and says in red if there is trouble.
+// Tab links to a part of the object, and turns red if that part has a problem.
 function Tab({ id, name, isHere }) {
-  const reasons = troubles.value.get(id) || [];
+  const problems = problemsByID.value.get(id) || [];
   const errors = name === 'calls' && isFailing(id) && errorsOf.value.get(id);
-  const trouble = reasons.find(r => r.kind === { jobs: 'jobs', log: 'email' }[name]);
+  const problem = problems.find(r => r.kind === { jobs: 'jobs', log: 'email' }[name]);
   const link = useRef();
   useEffect(() => isHere && link.current.scrollIntoView({ block: 'nearest', inline: 'nearest' }), [isHere]); // on a phone they scroll
   return html`<a ref=${link} href=${pageOf.object(id, name)} aria-current=${isHere ? 'page' : null} onClick=${showParts}>
     ${parts[name][0]}
     ${errors > 0 && html`<b title="${errors} errors in the last hour">${number(errors)}</b>`}
-    ${trouble && html`<b title=${trouble.message}>!</b>`}
+    ${problem && html`<b title=${problem.message}>!</b>`}
   </a>`;
 }
 
@@ -87,8 +87,8 @@ function Actions({ id, meta, isModule }) {
   const isHere = useIsHere();
   const remove = async () => {
     const all = isModule
-      ? 'Its file and versions are gone for good. Scripts that use it go on with its last version.'
-      : 'Its script, state, files, log and versions are gone for good. Export it first if you may need them.';
+      ? 'Its file and versions are deleted permanently. Scripts that use it go on with its last version.'
+      : 'Its script, state, files, log and versions are deleted permanently. Export it first if you may need them.';
     if (!(await sure(`Delete ${id}?`, all, 'Delete'))) return;
     try {
       await ask(object(id), { method: 'DELETE', headers: { 'If-Match': `"${meta.hash}"` } });
@@ -112,7 +112,7 @@ function Actions({ id, meta, isModule }) {
   </div>`;
 }
 
-// What helps if the script's file is not what runs, by the kind of the trouble.
+// Advice for each kind of source error.
 const remedies = {
   refused: () => 'Mend the file, or save the script here: that replaces the file.',
   conflict: (id, file) =>
@@ -121,7 +121,7 @@ const remedies = {
   behind: () => 'Let the station write that file: it tries again at its next start.',
 };
 
-function Trouble({ id, trouble: { kind, file, line, message, serving_version: version } }) {
+function SourceError({ id, error: { kind, file, line, message, serving_version: version } }) {
   const place = file && `scripts/${file}${line ? `, line ${line}` : ''}: `;
   return html`<div class="banner" role="alert">
     <b>${place}${message}.</b> ${version ? `Version ${version} answers calls meanwhile.` : 'No version answers calls.'} ${remedies[kind]?.(id, file)}

@@ -1,34 +1,34 @@
-// Is all well? If not, what is worst?
+// The overview page: the health summary, and the objects with the worst stats.
 import { html, useRef, useState } from '../lib/preact.js';
 import { ask, object, query } from './api.js';
 import { pageOf } from './route.js';
 import { openFind } from './find.js';
-import { objects, figures, summary, byID, troubles } from './store.js';
+import { objects, stats, summary, byID, problemsByID } from './store.js';
 import { Chart, Spark } from './charts.js';
 import { Name, Time, idOf, moment, number, placed, took } from './words.js';
 import { Empty, Waiting, useLoad } from './ui.js';
 
 const tones = { ok: 'ok', warning: 'warn', critical: 'bad' };
 
-// where leads from a reason of the summary to what helps.
+// where returns the page that helps with a problem.
 function where({ kind, object_id }) {
   if (!object_id) return pageOf.stations;
   const parts = { errors: 'calls', past_errors: 'calls', waiting: 'calls', jobs: 'jobs', email: 'log' };
   return pageOf.object(object_id, parts[kind]);
 }
 
-// ---- the sentence and its reasons ----
-const mostReasons = 3; // that are shown at once: the charts have to be on the screen, too
+// ---- the health summary ----
+const maxProblems = 3; // shown at first, so that the charts stay on the screen
 
 function Verdict() {
   const [all, setAll] = useState(false);
   const { state, message, problems, omitted } = summary.value;
-  const shown = all ? problems : problems.slice(0, mostReasons);
-  const more = problems.length - mostReasons + omitted;
+  const shown = all ? problems : problems.slice(0, maxProblems);
+  const more = problems.length - maxProblems + omitted;
   return html`<header class="verdict ${tones[state]} ${all ? 'all' : ''}">
     <h1>${message}</h1>
     <ul>
-      ${shown.map(reason => html`<${Reason} key=${reason.kind + (reason.object_id || reason.station_id)} reason=${reason} />`)}
+      ${shown.map(problem => html`<${Problem} key=${problem.kind + (problem.object_id || problem.station_id)} problem=${problem} />`)}
       ${all && omitted > 0 && html`<li>${number(omitted)} more, which the station does not list</li>`}
     </ul>
     ${more > 0 && html`<button class="link more" aria-expanded=${all} onClick=${() => setAll(!all)}>${all ? 'Show less' : `Show ${number(more)} more`}</button>`}
@@ -37,15 +37,15 @@ function Verdict() {
 
 const saysNoTime = ({ kind, since }) => since && kind !== 'past_errors' && kind !== 'email';
 
-const Reason = ({ reason }) =>
-  html`<li class=${tones[reason.state]}>
-    <a href=${where(reason)} title=${reason.message}>${reason.message}</a> ${saysNoTime(reason) && html`<small>since ${moment(reason.since)}</small>`}
+const Problem = ({ problem }) =>
+  html`<li class=${tones[problem.state]}>
+    <a href=${where(problem)} title=${problem.message}>${problem.message}</a> ${saysNoTime(problem) && html`<small>since ${moment(problem.since)}</small>`}
   </li>`;
 
 const tookIfCalled = ms => (ms ? took(ms) : '–'); // a minute without calls has no duration
 
 function Charts() {
-  const { total, since } = figures.value;
+  const { total, since } = stats.value;
   const common = { since: Date.parse(since) };
   return html`<div class="charts">
     <${Chart} ...${common} title="Errors per minute" tone="err" values=${total.errors_by_minute} format=${number} />
@@ -80,9 +80,9 @@ function Worst() {
   const order = useRef({});
   const [other] = useLoad(
     () => (sort === 'errors' ? Promise.resolve() : ask('/api/stats?' + query({ sort, limit: rows })).then(a => ({ ...a, sort }))),
-    [sort, figures.value],
+    [sort, stats.value],
   );
-  const list = (sort === 'errors' ? figures.value : other?.sort === sort && other)?.objects;
+  const list = (sort === 'errors' ? stats.value : other?.sort === sort && other)?.objects;
   if (list) {
     const before = order.current.sort === sort ? order.current.ids : [];
     const sorted = steady(list, before, sorts[sort][1]);
@@ -109,7 +109,7 @@ function Worst() {
 
 function Row({ o }) {
   const id = o.object_id;
-  const bad = troubles.value.get(id)?.some(r => r.state === 'critical');
+  const bad = problemsByID.value.get(id)?.some(r => r.state === 'critical');
   return html`<tr class=${bad ? 'failing' : ''}>
     <td><a href=${pageOf.object(id)}><${Name} id=${id} path=${byID.value.get(id)?.path} /></a></td>
     <td class="wide"><${Spark} calls=${o.calls_by_minute} errors=${o.errors_by_minute} /></td>
@@ -148,8 +148,8 @@ function Begin() {
 }
 
 export function Overview() {
-  const calls = figures.value?.total.calls;
-  if (!summary.value || !figures.value || !(calls || objects.value)) return html`<div class="page"><${Waiting} /></div>`;
+  const calls = stats.value?.total.calls;
+  if (!summary.value || !stats.value || !(calls || objects.value)) return html`<div class="page"><${Waiting} /></div>`;
   if (objects.value?.length === 0)
     return html`<div class="page"><${Empty} title="This station has no objects yet">
       <p>An object is a script with its data. It answers at an address of its own.</p>

@@ -10,7 +10,7 @@ import { Fault, Outcome, Status } from './answer.js';
 import { RequestForm, asSent, begun, empty, isWhole, ofCall } from './request.js';
 import { remember, requestsOf } from './requests.js';
 import { Replies, Reply } from './reply.js';
-import { repeatForReal, runJob, sendCall, useTrial } from './trial.js';
+import { replayForReal, runJob, sendCall, useDryRun } from './dryrun.js';
 import { sourceOf } from './source.js';
 import { focus, handed, tryOpen } from './try.js';
 
@@ -38,8 +38,8 @@ function Subject({ subject: { call, job }, end }) {
   </div>`;
 }
 
-function Result({ id, trial, what, onReply }) {
-  const { done, old, waiting } = trial;
+function Result({ id, dryRun, what, onReply }) {
+  const { done, old, waiting } = dryRun;
   if (!done) {
     return html`<p class="quiet hint">
       ${waiting ? 'Waiting for the answer …' : 'Try shows what the call would answer, change and send, on the live data. It changes nothing.'}
@@ -58,7 +58,7 @@ function Result({ id, trial, what, onReply }) {
 
 // nameOfReal says what the second button does. The live version answers real calls, which it says where there is a draft.
 function nameOfReal(subject, version, draft) {
-  if (subject) return subject.call ? 'Repeat for real' : 'Run now';
+  if (subject) return subject.call ? 'Replay for real' : 'Run now';
   return draft ? `Send to version ${version}` : 'Send';
 }
 
@@ -108,7 +108,7 @@ function whatOf(subject, request) {
 
 function makeReal(id, subject, request) {
   if (!subject) return sendCall(id, asSent(request));
-  return subject.call ? repeatForReal(id, subject.call) : runJob(id, subject.job);
+  return subject.call ? replayForReal(id, subject.call) : runJob(id, subject.job);
 }
 
 export function Try({ id, meta }) {
@@ -125,7 +125,7 @@ export function Try({ id, meta }) {
     draft: draft && sourceOf(draft),
     replies: replies.length ? replies : undefined,
   };
-  const trial = useTrial(wanted, version, follows.value && (subject || isWhole(form.request)));
+  const dryRun = useDryRun(wanted, version, follows.value && (subject || isWhole(form.request)));
 
   const choose = next => {
     setSubject(next);
@@ -133,11 +133,11 @@ export function Try({ id, meta }) {
   };
   const onTry = () => {
     if (!subject) remember(id, form.request);
-    trial.run();
+    dryRun.run();
   };
   const onSend = () => {
     if (!subject) remember(id, form.request);
-    trial.make(() => makeReal(id, subject, form.request), true);
+    dryRun.make(() => makeReal(id, subject, form.request), true);
   };
   const soon = useHanded(id, next => next && choose(next), onTry);
   const onReply = reply => {
@@ -164,7 +164,7 @@ export function Try({ id, meta }) {
   }, []);
 
   const end = html`<button class="plain close" aria-label="Close" onClick=${close}>×</button>`;
-  const buttons = html`<${Buttons} ...${{ subject, version, draft, main, onTry, onSend }} waiting=${trial.waiting} />`;
+  const buttons = html`<${Buttons} ...${{ subject, version, draft, main, onTry, onSend }} waiting=${dryRun.waiting} />`;
   return html`<section class="try" aria-label="Try it" onKeyDown=${onKey}>
     ${
       subject &&
@@ -173,6 +173,6 @@ export function Try({ id, meta }) {
     }
     ${!subject && html`<${RequestForm} id=${id} ...${form} run=${onTry} end=${end}>${buttons}<//>`}
     ${replies.length > 0 && html`<${Replies} replies=${replies} onForget=${() => setReplies([])} />`}
-    <div class="answer"><${Result} id=${id} trial=${trial} what=${!draft ? `version ${version}` : 'your draft'} onReply=${onReply} /></div>
+    <div class="answer"><${Result} id=${id} dryRun=${dryRun} what=${!draft ? `version ${version}` : 'your draft'} onReply=${onReply} /></div>
   </section>`;
 }

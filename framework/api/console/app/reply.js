@@ -1,4 +1,4 @@
-// What another server answers, where a call that is tried waits for one: no request leaves, so the user says it.
+// Lets the user supply the response to a request that a dry run is waiting for.
 import { html, useState } from '../lib/preact.js';
 import { count } from './words.js';
 import { Request } from './answer.js';
@@ -16,7 +16,7 @@ export function Reply({ asks, onReply }) {
   return html`<form class="reply" onSubmit=${answer} onKeyDown=${onKey}>
     <h2>The script waits for another server</h2>
     <${Request} request=${asks} />
-    <p class="quiet">A try sends nothing. What would the server answer?</p>
+    <p class="quiet">A dry run sends nothing. What would the server respond?</p>
     <label>Status <input inputmode="numeric" pattern="[1-5][0-9][0-9]" required value=${status} onInput=${e => setStatus(e.target.value)} /></label>
     <textarea aria-label="Answer of the server" rows="3" spellcheck="false" value=${body} onInput=${e => setBody(e.target.value)} />
     <div class="row">

@@ -5,7 +5,7 @@ import { objects, station, stations, summary } from './store.js';
 import { Time, bytes, count, number } from './words.js';
 import { Waiting, say, sure, useLoad } from './ui.js';
 import { Homes } from './homes.js';
-import { Aside } from './aside.js';
+import { Conflicts } from './conflicts.js';
 
 export function Stations() {
   const all = stations.value;
@@ -21,7 +21,7 @@ export function Stations() {
             <th>State</th>
             <th class="num wide">Objects</th>
             <th class="num wide">Behind</th>
-            <th class="num wide">Processor</th>
+            <th class="num wide">CPU</th>
             <th class="num wide">Memory</th>
             <th class="wide">Version</th>
             <th><span class="hidden">Actions</span></th>
@@ -32,7 +32,7 @@ export function Stations() {
         </tbody>
       </table>
     </div>
-    <${Aside} all=${all} />
+    <${Conflicts} all=${all} />
     <${Homes} all=${all} />
     <${Processes}><small>of ${station.value?.station_id}, which has <${Disk} /> on its disk</small><//>
   </div>`;
@@ -40,35 +40,35 @@ export function Stations() {
 
 // ---- how a station does ----
 const words = {
-  plugin: 'a plugin is not well',
+  plugin: 'a plugin is unhealthy',
   disk: 'the disk is almost full',
-  cluster: 'has trouble with the cluster',
+  cluster: 'has a cluster problem',
   replication: 'behind',
   cpu: 'busy',
 };
 
-const reasonsOf = s => (summary.value?.problems || []).filter(r => r.station_id === s.station_id && !r.object_id);
+const problemsOf = s => (summary.value?.problems || []).filter(r => r.station_id === s.station_id && !r.object_id);
 
 // stateOf gives a tone and a few words.
 function stateOf(s, all) {
   if (!s.is_active) return s.is_drained && !s.homes ? ['', 'drained, and off'] : ['err', 'does not answer'];
-  const [reason] = reasonsOf(s).filter(r => words[r.kind]);
-  if (reason?.state === 'critical') return ['err', words[reason.kind]];
+  const [problem] = problemsOf(s).filter(r => words[r.kind]);
+  if (problem?.state === 'critical') return ['err', words[problem.kind]];
   if (s.is_drained) {
     const left = s.homes + all.reduce((sum, other) => sum + other.taking_over, 0); // these need its copy until they run
     return left ? ['warn', `draining, ${number(left)} left`] : ['', 'drained: you can stop it'];
   }
-  if (s.is_syncing) return ['warn', 'copies the data'];
-  if (reason) return ['warn', words[reason.kind]];
+  if (s.is_syncing) return ['warn', 'syncing'];
+  if (problem) return ['warn', words[problem.kind]];
   if (s.lag_seconds > 1) return ['warn', 'behind'];
   if (s.metrics.cpu_percent >= 95) return ['warn', 'busy'];
-  return ['ok', 'well'];
+  return ['ok', 'healthy'];
 }
 
 const State = ({ s, all }) => {
   const [tone, text] = stateOf(s, all);
   return html`<span class="state ${tone}">${text}</span>
-    ${reasonsOf(s).map(r => html`<p key=${r.kind} class="why">${r.message}</p>`)}`;
+    ${problemsOf(s).map(r => html`<p key=${r.kind} class="why">${r.message}</p>`)}`;
 };
 
 const percent = n => `${Math.round(n)} %`;
@@ -109,7 +109,7 @@ function Actions({ s }) {
     if (await sure(`Drain ${station_id}?`, text, 'Drain')) order('drain', { station_id });
   };
   const remove = async () => {
-    const text = `Do this only if ${station_id} is gone for good. The others take over its objects and talk to it no more. Changes that only it has are lost. It can come back only as a new station, with an empty data folder.`;
+    const text = `Do this only if ${station_id} is permanently gone. The others take over its objects and stop talking to it. Changes that only it has are lost. It can come back only as a new station, with an empty data folder.`;
     if (await sure(`Remove ${station_id} from the cluster?`, text, 'Remove')) order('remove', { station_id });
   };
   return html`
@@ -133,7 +133,7 @@ function Alone({ s }) {
   const facts = {
     State: html`<${State} s=${s} all=${[s]} />`,
     Objects: number(s.homes),
-    Processor: percent(s.metrics.cpu_percent),
+    CPU: percent(s.metrics.cpu_percent),
     Memory: percent(s.metrics.memory_percent),
     Disk: html`<${Disk} />`,
     Address: s.url,
@@ -145,7 +145,7 @@ function Alone({ s }) {
     <${Processes} />
     <section>
       <h2>More stations</h2>
-      <p class="quiet">This station works alone: no other machine has a copy of its data. Make it the first of a cluster with this command. It
+      <p class="quiet">This station works alone: no other machine has a replica of its data. Make it the first of a cluster with this command. It
         prints what to run on the others, and CLUSTER.md says more.</p>
       <pre class="command">station cluster init</pre>
     </section>
@@ -155,8 +155,8 @@ function Alone({ s }) {
 // ---- its processes ----
 function Processes({ children }) {
   const about = stations.value.find(s => s.station_id === station.value?.station_id);
-  const troubles = about ? reasonsOf(about).filter(r => r.kind === 'plugin').length : 0;
-  const [plugins] = useLoad(() => ask('/api/plugins').then(answer => answer.plugins), [troubles, station.value]);
+  const pluginProblems = about ? problemsOf(about).filter(r => r.kind === 'plugin').length : 0;
+  const [plugins] = useLoad(() => ask('/api/plugins').then(answer => answer.plugins), [pluginProblems, station.value]);
   return html`<section>
     <h2>Processes ${children}</h2>
     <table class="list">
@@ -170,7 +170,7 @@ const Plugin = ({ p }) =>
   html`<tr>
     <th scope="row"><b>${p.kind}</b> <small>${p.name}</small></th>
     <td>
-      <span class="state ${p.healthy ? 'ok' : 'err'}">${p.healthy ? 'well' : 'not well'}</span>
+      <span class="state ${p.healthy ? 'ok' : 'err'}">${p.healthy ? 'healthy' : 'unhealthy'}</span>
       ${!p.healthy && html`<p class="why">${p.problem}</p>`}
     </td>
     <td class="num">${p.restarts}</td>

@@ -6,7 +6,7 @@ import { follow } from './live.js';
 export const objects = signal(null); // as in /api/objects?details=true, sorted by id: the first mostObjects of them
 export const cut = signal(false); // whether there are more objects
 export const stations = signal(null); // as in /api/cluster/stations
-export const figures = signal(null); // as in /api/stats: the last hour of all objects, and of the 100 with most errors
+export const stats = signal(null); // as in /api/stats: the last hour of all objects, and of the 100 with most errors
 export const summary = signal(null); // as in /health/summary
 export const station = signal(null); // as in /api/cluster/info: the station that was asked
 export const failure = signal(null); // why objects could not be read
@@ -17,25 +17,25 @@ const pageSize = 1000;
 
 export const byID = computed(() => new Map(objects.value?.map(o => [o.object_id, o])));
 
-// troubles has the reasons of the summary that name an object, by its id.
-export const troubles = computed(() => {
+// problemsByID maps each object ID to its problems in the health summary.
+export const problemsByID = computed(() => {
   const found = new Map();
-  for (const reason of summary.value?.problems || []) {
-    if (!reason.object_id) continue;
-    if (!found.has(reason.object_id)) found.set(reason.object_id, []);
-    found.get(reason.object_id).push(reason);
+  for (const problem of summary.value?.problems || []) {
+    if (!problem.object_id) continue;
+    if (!found.has(problem.object_id)) found.set(problem.object_id, []);
+    found.get(problem.object_id).push(problem);
   }
   return found;
 });
 
 // isFailing says whether the newest version of an object has errors now, or its jobs have failed.
-export const isFailing = id => !!troubles.value.get(id)?.some(r => r.state === 'critical' || r.kind === 'errors');
+export const isFailing = id => !!problemsByID.value.get(id)?.some(r => r.state === 'critical' || r.kind === 'errors');
 
 // failing has the ids of these objects, the worst first.
-export const failing = computed(() => [...troubles.value.keys()].filter(isFailing));
+export const failing = computed(() => [...problemsByID.value.keys()].filter(isFailing));
 
 // errorsOf gives the errors of an object in the last hour.
-export const errorsOf = computed(() => new Map(figures.value?.objects.map(o => [o.object_id, o.errors])));
+export const errorsOf = computed(() => new Map(stats.value?.objects.map(o => [o.object_id, o.errors])));
 
 // program is the version of the station that was asked.
 export const program = computed(() => stations.value?.find(s => s.station_id === station.value?.station_id)?.version);
@@ -99,7 +99,7 @@ export function begin() {
     if (event.objects && late) late.push(...event.objects);
     else if (event.objects && objects.value) change(event.objects);
     if (event.stations) stations.value = event.stations;
-    if (event.stats) figures.value = event.stats;
+    if (event.stats) stats.value = event.stats;
     if (event.summary) summary.value = event.summary;
   });
   setInterval(() => {

@@ -12,7 +12,7 @@ function hand(id, subject) {
   handed.value = { id, subject };
   tryOpen.value = true;
 }
-export const repeatCall = (id, call) => hand(id, { call });
+export const replayCall = (id, call) => hand(id, { call });
 export const tryJob = (id, job) => hand(id, { job });
 export const tryNow = id => hand(id);
 

@@ -1,23 +1,23 @@
-// Changes that were set aside, since two stations had changed the same while they were cut off from each other (CLUSTER.md).
+// Lists replication conflicts: changes that could not be merged after a network partition (CLUSTER.md).
 import { html, useState } from '../lib/preact.js';
 import { ask, send } from './api.js';
 import { pageOf } from './route.js';
 import { Failure, say, sure, useLoad } from './ui.js';
 import { bytes, number } from './words.js';
 
-const most = 100; // keys and files that are shown of one change
+const maxRows = 100; // keys and files that are shown of one change
 
 const addressOf = change => '/api/cluster/conflicts/' + encodeURIComponent(change.conflict_id);
 
-export function Aside({ all }) {
-  // There can be new ones when a station is back and has copied what it missed.
+export function Conflicts({ all }) {
+  // New conflicts can appear when a station reconnects and catches up.
   const met = all.map(s => [s.station_id, s.is_active, s.is_syncing, s.lag_seconds > 1]).join();
   const [changes, error, again] = useLoad(() => ask('/api/cluster/conflicts').then(answer => answer.conflicts), [met]);
   if (error) return html`<${Failure} error=${error} again=${again} />`;
   if (!changes?.length) return null;
   return html`<section>
-    <h2>Changes that were set aside</h2>
-    <p class="quiet">While these stations could not reach each other, others changed the same values. The objects have the values of the others.</p>
+    <h2>Conflicts</h2>
+    <p class="quiet">Two stations changed the same values while they were disconnected. Each object kept the values of its home.</p>
     <table class="list">
       <thead>
         <tr><th>Object</th><th class="wide">Made on</th><th><span class="hidden">Actions</span></th></tr>
@@ -77,7 +77,7 @@ function Content({ c }) {
   ];
   // The links show what the object has now.
   return html`<dl>
-      ${rows.slice(0, most).map(([[name, ...at], text]) => html`<dt><a href=${pageOf.object(c.object_id, ...at)}>${name}</a></dt><dd>${text}</dd>`)}
+      ${rows.slice(0, maxRows).map(([[name, ...at], text]) => html`<dt><a href=${pageOf.object(c.object_id, ...at)}>${name}</a></dt><dd>${text}</dd>`)}
     </dl>
-    ${rows.length > most && html`<p class="quiet">and ${number(rows.length - most)} more: see station conflicts show ${c.conflict_id}</p>`}`;
+    ${rows.length > maxRows && html`<p class="quiet">and ${number(rows.length - maxRows)} more: see station conflicts show ${c.conflict_id}</p>`}`;
 }

@@ -1,13 +1,13 @@
-// Makes the calls of the panel: tries, which change nothing, and real ones.
+// Makes the calls of the try panel: dry runs, which change nothing, and real calls.
 import { useEffect, useRef, useState } from '../lib/preact.js';
 import { ask, object, query, send } from './api.js';
 import { sure } from './ui.js';
 
-const pause = 250; // ms without a key, before a try is made again
+const pause = 250; // ms without a key, before the dry run is repeated
 
-// useTrial tries what is wanted, a body for POST /api/try. Once the user has done so, each change of it is tried too, if follows is true and the
-// user pauses. It gives { done, waiting, old, run, make }: done is { call, error, isReal }, old says that done belongs to something else by now.
-export function useTrial(wanted, version, follows) {
+// useDryRun manages the dry runs of wanted, a body for POST /api/try. If follows is true, it reruns after each edit once the user
+// pauses. It returns { done, waiting, old, run, make }: done is { call, error, isReal }, and old means that done is outdated.
+export function useDryRun(wanted, version, follows) {
   const text = JSON.stringify(wanted);
   const [done, setDone] = useState(null);
   const [waiting, setWaiting] = useState(''); // 'try' or 'real'
@@ -72,23 +72,23 @@ async function timed(begin) {
 // sendCall makes a new call.
 export const sendCall = (id, request) => timed(() => send(object(id, '/calls'), 'POST', request));
 
-// repeatForReal makes a recorded call once more, as who made it then. It asks first, since a customer wants one order; null for a no.
-export async function repeatForReal(id, call) {
-  const title = `Repeat ${call.method} ${call.path} for real?`;
+// replayForReal replays a recorded call as its original caller. It asks for confirmation first, and returns null if refused.
+export async function replayForReal(id, call) {
+  const title = `Replay ${call.method} ${call.path} for real?`;
   const yes = await sure(
     title,
-    'It acts as who made the call, and changes data, sends mails and so on. The newest version answers.',
-    'Repeat',
+    'It runs the newest version as the original caller, and really changes data and sends emails.',
+    'Replay',
   );
   if (!yes) return null;
-  const repeat = force => timed(() => send(object(id, '/calls'), 'POST', { replay: call.call_id, force }));
+  const replay = force => timed(() => send(object(id, '/calls'), 'POST', { replay: call.call_id, force }));
   try {
-    return await repeat(false);
+    return await replay(false);
   } catch (error) {
     if (error.code === 'side_effects')
-      return (await sure('Replay it anyway?', call.replay_warning, 'Replay anyway')) ? repeat(true) : null;
+      return (await sure('Replay it anyway?', call.replay_warning, 'Replay anyway')) ? replay(true) : null;
     if (error.code !== 'already_replayed') throw error;
-    return (await sure('Repeat it once more?', error.message, 'Repeat again')) ? repeat(true) : null;
+    return (await sure('Replay it once more?', error.message, 'Replay again')) ? replay(true) : null;
   }
 }
 
