@@ -39,7 +39,7 @@ func (d told) Tip(ctx context.Context, object id.Object) (lineage.Tip, error) {
 
 func (d told) Part(ctx context.Context, object id.Object, since lineage.Tip, most int) (kernel.Part, error) {
 	p, err := d.Dispatcher.Part(ctx, object, since, most)
-	d.hide(&p.To.Runs)
+	d.hide(&p.To.Sessions)
 	return p, err
 }
 
@@ -49,7 +49,7 @@ func (d told) Store(ctx context.Context, object id.Object, before lineage.Commit
 		if err != nil {
 			return err
 		}
-		before.Session = tip.Place().Session
+		before.Session = tip.CommitID().Session
 	}
 	return d.Dispatcher.Store(ctx, object, before, c)
 }
