@@ -50,7 +50,7 @@ linters:
   exclusions:
     generated: strict
     rules:
-      - path: _test\.go
+      - path: _test\.go|/stationtest/
         linters: [noctx, unparam]
 formatters:
   enable: [gofmt, goimports]

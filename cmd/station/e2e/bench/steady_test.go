@@ -93,7 +93,7 @@ func TestSteady(t *testing.T) {
 			pids := s.Station.Plugins()
 			s.Kill()
 			for name, pid := range pids {
-				stationtest.Until(t, name+" ends with its kernel", func() bool { return stationtest.Ended(t, pid) })
+				stationtest.Until(t, name+" ends with its kernel", func() bool { return stationtest.Exited(pid) })
 			}
 			s.Station = stationtest.LaunchIn(t, work)
 			s.url.Store(s.Process.URL)

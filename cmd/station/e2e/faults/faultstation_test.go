@@ -147,7 +147,7 @@ func (b *bench) noOrphans(but map[string]int) {
 	b.t.Helper()
 	for pid := range b.seen {
 		if !slices.Contains([]int{but["storage"], but["transport"]}, pid) {
-			stationtest.Until(b.t, fmt.Sprintf("plugin %d is gone", pid), func() bool { return gone(pid) || stationtest.Ended(b.t, pid) })
+			stationtest.Until(b.t, fmt.Sprintf("plugin %d is gone", pid), func() bool { return gone(pid) || stationtest.Exited(pid) })
 			delete(b.seen, pid)
 		}
 	}

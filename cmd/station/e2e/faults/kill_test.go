@@ -51,7 +51,7 @@ func TestServe(t *testing.T) {
 	}
 	<-s.Done
 	for name, pid := range plugins {
-		stationtest.Until(t, name+" ends", func() bool { return stationtest.Ended(t, pid) })
+		stationtest.Until(t, name+" ends", func() bool { return stationtest.Exited(pid) })
 	}
 
 	again := stationtest.Launch(t, goRun())
@@ -113,7 +113,7 @@ func killKernel(t *testing.T, flags []string) {
 		}
 		<-s.Done
 		for name, pid := range plugins {
-			stationtest.Within(t, name+" ends after its kernel", stationtest.Until(t, name+" ends", func() bool { return stationtest.Ended(t, pid) }), time.Second)
+			stationtest.Within(t, name+" ends after its kernel", stationtest.Until(t, name+" ends", func() bool { return stationtest.Exited(pid) }), time.Second)
 		}
 		began := time.Now()
 		s = stationtest.Start(t, data, flags...)
@@ -256,7 +256,7 @@ func stopInACall(t *testing.T) (inTime bool) {
 		t.Errorf("the station did not end in order:\n%s", log)
 	}
 	for name, pid := range plugins {
-		stationtest.Until(t, name+" ends", func() bool { return stationtest.Ended(t, pid) })
+		stationtest.Until(t, name+" ends", func() bool { return stationtest.Exited(pid) })
 	}
 	return inTime
 }

@@ -9,7 +9,7 @@ import (
 
 var boltProgram = sync.OnceValues(func() (string, error) { return build("./sdk/examples/storage-bolt") })
 
-// BoltConfigText gives a configuration whose storage is the example on bbolt.
+// BoltConfigText returns a station.hcl that selects the example storage plugin.
 func BoltConfigText() (string, error) {
 	program, err := boltProgram()
 	return "storage \"bolt\" {\n  program = " + strconv.Quote(program) + "\n}\n", err

@@ -17,6 +17,7 @@ import (
 	"time"
 )
 
+// Move moves an object to a member, and retries until that succeeds.
 func (c *Cluster) Move(t *testing.T, object string, to *Member) {
 	t.Helper()
 	Until(t, fmt.Sprintf("moving %s to %s", object, to.ID), func() bool {
@@ -33,7 +34,7 @@ func (c *Cluster) Move(t *testing.T, object string, to *Member) {
 	})
 }
 
-// Cluster are the stations of one cluster, each on a machine of its own.
+// Cluster is a cluster of station processes, each with its own folder.
 type Cluster struct {
 	T       *testing.T // that the stations outlive no longer
 	Members []*Member
@@ -42,7 +43,7 @@ type Cluster struct {
 	Network *Network // between the stations; nil if none is cut off
 }
 
-// Member is a machine, on which one station may run after the other.
+// Member is one machine of a Cluster. It outlives restarts of its station.
 type Member struct {
 	*Process                          // the last station
 	ID         string                 // "station2" is the second one
@@ -59,6 +60,7 @@ func NewCluster(t *testing.T, n int, env ...string) *Cluster {
 	return (&Cluster{T: t, Client: OneShotClient(), Env: env}).Grow(t, n)
 }
 
+// Grow adds n members, waits until enough of them vote, and returns c.
 func (c *Cluster) Grow(t *testing.T, n int) *Cluster {
 	t.Helper()
 	for range n {
@@ -68,7 +70,7 @@ func (c *Cluster) Grow(t *testing.T, n int) *Cluster {
 	return c
 }
 
-// Add has one more station join at the first that runs.
+// Add starts a new member, which joins through the first running one.
 func (c *Cluster) Add(t *testing.T) *Member {
 	t.Helper()
 	m := &Member{ID: fmt.Sprintf("station%d", len(c.Members)+1), Dir: c.T.TempDir(), Address: FreeAddress(t)}
@@ -86,7 +88,7 @@ func (c *Cluster) Add(t *testing.T) *Member {
 	return m
 }
 
-// Start starts a station, as it was started before.
+// Start starts or restarts the station of a member.
 func (c *Cluster) Start(t *testing.T, m *Member) {
 	t.Helper()
 	path, err := Binary()
@@ -112,8 +114,10 @@ func (c *Cluster) Start(t *testing.T, m *Member) {
 	})
 }
 
+// Scripts returns the member's scripts folder.
 func (m *Member) Scripts() string { return filepath.Join(m.Dir, "scripts") }
 
+// IsUp reports whether the member's station is running.
 func (m *Member) IsUp() bool {
 	select {
 	case <-m.Done:
@@ -123,7 +127,7 @@ func (m *Member) IsUp() bool {
 	}
 }
 
-// Running gives the stations that run.
+// Running returns the members whose stations are running.
 func (c *Cluster) Running() (up []*Member) {
 	for _, m := range c.Members {
 		if m.Process != nil && m.IsUp() {
@@ -133,7 +137,7 @@ func (c *Cluster) Running() (up []*Member) {
 	return up
 }
 
-// ClusterStation is what a station says of one in its cluster.
+// ClusterStation is one entry in a station's list of cluster members.
 type ClusterStation struct {
 	Station string `json:"station_id"`
 	Active  bool   `json:"is_active"`
@@ -141,7 +145,7 @@ type ClusterStation struct {
 	Voter   bool   `json:"is_voter"`
 }
 
-// Stations gives what a station says of all in its cluster.
+// Stations returns the member list as m sees it, or nil if the request fails.
 func (c *Cluster) Stations(m *Member) []ClusterStation {
 	var page struct{ Stations []ClusterStation }
 	if a := c.Request(http.MethodGet, m, "/api/cluster/stations", ""); a.Status != http.StatusOK || json.Unmarshal([]byte(a.Body), &page) != nil {
@@ -169,7 +173,7 @@ func (c *Cluster) await(t *testing.T, what string, ok func(rows []ClusterStation
 	})
 }
 
-// AwaitSeen waits until each station that runs knows which ones run.
+// AwaitSeen waits until every running member knows which members are running.
 func (c *Cluster) AwaitSeen(t *testing.T) time.Duration {
 	t.Helper()
 	up := c.Running()
@@ -180,7 +184,7 @@ func (c *Cluster) AwaitSeen(t *testing.T) time.Duration {
 	})
 }
 
-// AwaitAllVoting starts the stations that do not run, and waits until all vote.
+// AwaitAllVoting restarts stopped members, and waits until all are active and the cluster has its voters and a leader.
 func (c *Cluster) AwaitAllVoting(t *testing.T) {
 	t.Helper()
 	for _, m := range c.Members {
@@ -209,7 +213,7 @@ func BoolToInt(b bool) int {
 	return 0
 }
 
-// Leader gives the station that leads.
+// Leader waits for a leader and returns it.
 func (c *Cluster) Leader(t *testing.T) (leader *Member) {
 	t.Helper()
 	Until(t, "a station leads", func() bool {
@@ -263,7 +267,7 @@ func (c *Cluster) PutSource(m *Member, object, text string) Result {
 	return c.Request(http.MethodPut, m, "/api/objects/"+object+"/source", string(b))
 }
 
-// SaveSource saves the source of an object at a station, as soon as there is a leader.
+// SaveSource saves an object's source through m, and retries until there is a leader.
 func (c *Cluster) SaveSource(t *testing.T, m *Member, object, text string) time.Duration {
 	t.Helper()
 	return Until(t, "saving "+object, func() bool {
@@ -275,7 +279,7 @@ func (c *Cluster) SaveSource(t *testing.T, m *Member, object, text string) time.
 	})
 }
 
-// AwaitSource waits until each station that runs has a version of an object.
+// AwaitSource waits until every running member has the given version of an object.
 func (c *Cluster) AwaitSource(t *testing.T, object, text string, version uint64) time.Duration {
 	t.Helper()
 	return Until(t, fmt.Sprintf("version %d of %s is on all stations", version, object), func() bool {
@@ -286,7 +290,7 @@ func (c *Cluster) AwaitSource(t *testing.T, object, text string, version uint64)
 	})
 }
 
-// Source gives the source of an object that a station has, and its version.
+// Source returns an object's source and version on m, or zero values if the request fails.
 func (c *Cluster) Source(m *Member, object string) (string, uint64) {
 	var s struct {
 		Source  string
@@ -299,10 +303,10 @@ func (c *Cluster) Source(m *Member, object string) (string, uint64) {
 	return s.Source, s.Version
 }
 
-// CounterScript counts its calls, and says where it runs.
+// CounterScript counts its calls and reports the station that ran them.
 const CounterScript = `function POST(request, call) return { count = state.incr("count"), station = call.station } end`
 
-// CreateCounterAt makes an object that counts its calls, and has its home at a station.
+// CreateCounterAt creates an object from CounterScript, moves it to home, and returns its ID.
 func (c *Cluster) CreateCounterAt(t *testing.T, home *Member, name string) string {
 	t.Helper()
 	c.SaveSource(t, c.Running()[0], name, CounterScript)
@@ -311,7 +315,7 @@ func (c *Cluster) CreateCounterAt(t *testing.T, home *Member, name string) strin
 	return name
 }
 
-// AwaitServing waits until a station has called its objects: to begin with them it needs a leader.
+// AwaitServing waits until home serves the objects. A station needs a leader before it can start to serve.
 func (c *Cluster) AwaitServing(t *testing.T, home *Member, objects ...string) {
 	t.Helper()
 	for _, object := range objects {
@@ -319,7 +323,7 @@ func (c *Cluster) AwaitServing(t *testing.T, home *Member, objects ...string) {
 	}
 }
 
-// FreeAddress gives an address on loopback for a station's cluster port.
+// FreeAddress returns an unused loopback address for a cluster port.
 func FreeAddress(t *testing.T) string {
 	t.Helper()
 	for {

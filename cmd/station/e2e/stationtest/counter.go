@@ -1,6 +1,6 @@
 package stationtest
 
-// HasRunningCall reports whether a call of an object runs.
+// HasRunningCall reports whether the object is running a call.
 func (s *Station) HasRunningCall(object string) bool {
 	s.T.Helper()
 	var v struct{ Running bool }
@@ -8,9 +8,8 @@ func (s *Station) HasRunningCall(object string) bool {
 	return v.Running
 }
 
-// CheckCounterAt compares a counter's state and log with what was answered: a
-// count between least and most (-1: any), one log entry per unit of it, and every
-// acknowledged count among them.
+// CheckCounterAt checks that a counter is between least and most (-1 for no limit), that each increment has one log entry, and that the log
+// contains every acknowledged count.
 func (s *Station) CheckCounterAt(path string, acknowledged map[int]bool, least, most int) {
 	s.T.Helper()
 	final := s.CountOf(path)

@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/scripts"
 )
 
-// DeployBlock gives the block of DEPLOY.md in a language that has a text.
+// DeployBlock returns the code block of DEPLOY.md that has the given language and contains text.
 func DeployBlock(t *testing.T, language, text string) string {
 	t.Helper()
 	for _, b := range CodeBlocks(t, "DEPLOY.md") {
@@ -29,10 +29,10 @@ func DeployBlock(t *testing.T, language, text string) string {
 	return ""
 }
 
-// OtherAddress is another address of this machine, from which the tests visit a station.
+// OtherAddress is a second loopback address, from which tests send visitor requests.
 const OtherAddress = "127.0.0.2"
 
-// RequireOtherAddress skips a test on a machine that lacks the address.
+// RequireOtherAddress skips the test if the machine does not have OtherAddress.
 func RequireOtherAddress(t *testing.T) {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", OtherAddress+":0")
@@ -60,8 +60,8 @@ func WriteBlock(t *testing.T, scripts string, b CodeBlock) {
 	}
 }
 
-// CompareOutput compares what a command gave with a block. In it "…" stands
-// for anything; of the headers in an http block each must be there.
+// CompareOutput compares a command's output with a code block, in which "…" matches anything. The output must contain every header of an
+// http block.
 func CompareOutput(t *testing.T, line, out string, b CodeBlock) {
 	t.Helper()
 	out = strings.ReplaceAll(out, "\r\n", "\n")
@@ -83,7 +83,7 @@ func CompareOutput(t *testing.T, line, out string, b CodeBlock) {
 	}
 }
 
-// ExampleFiles are what the folder has in which the examples run.
+// ExampleFiles are the files that the documented commands expect in their working directory.
 var ExampleFiles = map[string]string{
 	"scripts/guestbook.lua": `function POST(request)
   state.set(string.format("entry:%08d", state.incr("total")), request.text)
@@ -105,7 +105,7 @@ function cleanup() end`,
 
 var anyURL = regexp.MustCompile(`http://127\.0\.0\.1:\d+`)
 
-// RunCommands runs lines of a shell in which "station" is the program, and its station is s.
+// RunCommands runs shell commands in dir and returns their output. The station command in them talks to s.
 func RunCommands(t *testing.T, s *Station, dir, lines string) (string, error) {
 	t.Helper()
 	path, err := Binary()
@@ -124,6 +124,7 @@ func RunCommands(t *testing.T, s *Station, dir, lines string) (string, error) {
 // CodeBlock is one fenced block of a document.
 type CodeBlock struct{ Language, Text string }
 
+// CodeBlocks returns the fenced blocks of a Markdown file, whose path is relative to Root.
 func CodeBlocks(t *testing.T, file string) []CodeBlock {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join(Root, file))
@@ -137,8 +138,7 @@ func CodeBlocks(t *testing.T, file string) []CodeBlock {
 	return list
 }
 
-// WorkDir is a folder in which a station finds the bundled scripts, which a
-// test may change.
+// WorkDir returns a temporary working directory and its scripts folder, which holds a copy of the bundled scripts.
 func WorkDir(t *testing.T) (work, folder string) {
 	t.Helper()
 	work = t.TempDir()
@@ -161,9 +161,8 @@ func LaunchIn(t *testing.T, work string) *Station {
 	return Launch(t, cmd)
 }
 
-// Shell runs a line of a page in a folder and gives what it prints. What
-// lies in the data folder may take a moment to be carried there. Commands ask the
-// station at url.
+// Shell runs a shell command in dir against the station at url, and returns its output. It retries cat commands, because files in the data
+// folder are written with a delay.
 func Shell(t *testing.T, dir, url, line string) (out string) {
 	t.Helper()
 	file := strings.HasPrefix(line, "cat ")

@@ -22,7 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// Fetch makes a request and gives what came.
+// Fetch sends a request, checks the status, and returns the response body.
 func (s *Station) Fetch(method, path string, body io.Reader, want int) []byte {
 	s.T.Helper()
 	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+path, body)
@@ -41,7 +41,7 @@ func (s *Station) Fetch(method, path string, body io.Reader, want int) []byte {
 	return b
 }
 
-// BundledResponse is what a bundled object answered.
+// BundledResponse is the response of a bundled object.
 type BundledResponse struct {
 	Code    int
 	Body    string
@@ -49,7 +49,7 @@ type BundledResponse struct {
 	Message string
 }
 
-// CallBundled sends an object a request as JSON, where it has one.
+// CallBundled calls a bundled object, with request as the JSON body unless it is nil.
 func (s *Station) CallBundled(c *http.Client, method, object, query string, request any) BundledResponse {
 	s.T.Helper()
 	text, raw := request.(string)
@@ -84,7 +84,7 @@ func (s *Station) CallBundled(c *http.Client, method, object, query string, requ
 	return a
 }
 
-// Response is what a request gave.
+// Response is an HTTP response whose body has been read.
 type Response struct {
 	Status int
 	Header http.Header
@@ -93,7 +93,7 @@ type Response struct {
 
 func (r Response) String() string { return fmt.Sprintf("%d %s", r.Status, r.Body) }
 
-// Send sends a request, whose body is a form's or JSON, and follows no redirect.
+// Send sends a request with a form or JSON body. It does not follow redirects.
 func Send(t *testing.T, c *http.Client, method, address, body string, header map[string]string) Response {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, address, strings.NewReader(body))
@@ -119,7 +119,7 @@ func Send(t *testing.T, c *http.Client, method, address, body string, header map
 	return Response{resp.StatusCode, resp.Header, string(text)}
 }
 
-// RunProxy runs a proxy until the test ends, and logs what it says if that fails.
+// RunProxy runs a proxy until the test ends, and logs its output if the test fails.
 func RunProxy(t *testing.T, cmd *exec.Cmd) {
 	t.Helper()
 	logs := &LockedBuffer{}
@@ -136,8 +136,8 @@ func RunProxy(t *testing.T, cmd *exec.Cmd) {
 	})
 }
 
-// ThroughNginx runs nginx with these servers, and gives a client whose requests go there,
-// whatever their host is. Ports 80 and 443 are sockets in a folder, so X-Test-Client says which address a request comes from.
+// ThroughNginx starts nginx with the given server blocks and returns a client that sends every request there. Ports 80 and 443 are Unix
+// sockets, so the X-Test-Client header sets the client address.
 func ThroughNginx(t *testing.T, servers string) *http.Client {
 	t.Helper()
 	path := testenv.Program(t, "nginx")
@@ -166,15 +166,13 @@ func ThroughNginx(t *testing.T, servers string) *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true, DialContext: dial}}
 }
 
-// OneShotClient gives a client with a connection for each request: net/http sends a GET
-// again by itself where a connection that it kept is closed. It keeps none open,
-// of which a station has 4,096 at most.
+// OneShotClient returns a client that opens a connection per request. With keep-alive, net/http would silently repeat a GET on a closed
+// connection, and idle connections would count against the station's limit.
 func OneShotClient() *http.Client {
 	return &http.Client{Transport: &http.Transport{DisableKeepAlives: true}, Timeout: Patience}
 }
 
-// Exchange makes a request with headers, wants a status, 0 for 200 or 201, and gives the
-// hash of what came.
+// Exchange sends a request, checks the status (0 means 200 or 201), and returns a hash of the response body.
 func (s *Station) Exchange(method, path string, body io.Reader, want int, headers ...string) string {
 	s.T.Helper()
 	req, err := http.NewRequestWithContext(s.T.Context(), method, s.URL+path, body)
@@ -211,7 +209,7 @@ func (c *capped) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// WriteNew writes a file that must not be there.
+// WriteNew writes a file, and fails if it already exists.
 func WriteNew(path, text string) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
@@ -221,7 +219,7 @@ func WriteNew(path, text string) error {
 	return errors.Join(err, f.Close())
 }
 
-// LoopbackClient gives a client that finds every host name on this machine, as browsers do with those that end in .localhost.
+// LoopbackClient returns a client that resolves every host name to 127.0.0.1, as browsers do for .localhost.
 func LoopbackClient() *http.Client {
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		_, port, _ := net.SplitHostPort(address)

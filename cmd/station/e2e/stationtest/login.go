@@ -40,10 +40,10 @@ func LaunchClub(t *testing.T) (s *Station, site, cookie string) {
 	return s, ExampleSite("club", s.PublicURL), AddMember(t, LoopbackClient(), s, "club", "ada")
 }
 
+// MemberLink matches the invitation link on a page of login.lua.
 var MemberLink = regexp.MustCompile(`<a href="https?://[^/]*(/login/[^"]*)`)
 
-// AddMember has the operator add somebody to a site that uses login.lua, who chooses the password "correct horse". It gives
-// the cookie of their browser.
+// AddMember adds a member with the password "correct horse" to a site that uses login.lua, and returns the session cookie.
 func AddMember(t *testing.T, c *http.Client, s *Station, object, name string) (cookie string) {
 	t.Helper()
 	page := Send(t, c, "POST", SiteURL(object, s.URL)+"/login/accounts", "action=add&name="+name, nil)
@@ -62,11 +62,12 @@ func AddMember(t *testing.T, c *http.Client, s *Station, object, name string) (c
 // ExampleHost returns a name for `object.host`. Requests with X-Forwarded-For cannot use names that end in .localhost.
 func ExampleHost(object string) string { return strings.ReplaceAll(object, "_", "-") + ".example" }
 
-// ExampleSite returns the URL of an object that has exampleHost as its name.
+// ExampleSite returns the URL of an object whose host name is ExampleHost(object).
 func ExampleSite(object, address string) string {
 	return strings.Replace(address, "127.0.0.1", ExampleHost(object), 1)
 }
 
+// LogIn submits a site's login form from the client address from.
 func LogIn(t *testing.T, site, name, password, from, cookie string) Response {
 	t.Helper()
 	form := url.Values{"name": {name}, "password": {password}}.Encode()

@@ -17,7 +17,7 @@ import (
 
 const mailPassword = "hunter2"
 
-// MailServer writes each mail that it takes into a file of its folder: 1.eml, 2.eml and so on.
+// MailServer is an SMTP server that saves the emails it accepts as 1.eml, 2.eml and so on.
 type MailServer struct {
 	*smtp.Server
 	Folder string

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// FormatCount writes a number with commas.
+// FormatCount formats a number with thousands separators.
 func FormatCount(n int) string {
 	s := strconv.Itoa(n)
 	for i := len(s) - 3; i > 0; i -= 3 {
@@ -15,7 +15,7 @@ func FormatCount(n int) string {
 	return s
 }
 
-// Median sorts a list and gives its middle, of two the lower.
+// Median sorts list and returns its lower median.
 func Median[T time.Duration | float64](list []T) T {
 	slices.Sort(list)
 	return list[(len(list)-1)/2]

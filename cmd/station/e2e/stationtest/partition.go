@@ -13,8 +13,7 @@ import (
 	"testing"
 )
 
-// Network carry what stations send each other, so that one can be cut off as by a network that delivers
-// nothing for a while.
+// Network proxies the connections between members, so that a test can cut one member off.
 type Network struct{ lone atomic.Pointer[cut] }
 
 // cut is a station that is cut off.
@@ -102,7 +101,7 @@ func opened(pid int, conn net.Conn) bool {
 	})
 }
 
-// CanPartition skips a test if nothing says which station has opened a connection.
+// CanPartition skips the test if the system cannot tell which process opened a connection, which Partition needs.
 func CanPartition(t *testing.T) {
 	t.Helper()
 	if _, err := os.Stat("/proc/net/tcp"); err != nil {
@@ -110,7 +109,7 @@ func CanPartition(t *testing.T) {
 	}
 }
 
-// Partition cuts a station off until the function that it gives is called.
+// Partition cuts a member off from the others until the returned function is called.
 func (c *Cluster) Partition(m *Member) (mend func()) {
 	lone := &cut{m.Address, m.Cmd.Process.Pid, make(chan struct{})}
 	c.Network.lone.Store(lone)

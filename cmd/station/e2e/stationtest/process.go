@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// ResidentBytes gives the bytes of a process that are in memory, 0 where ps knows none.
+// ResidentBytes returns the resident memory of a process, or 0 if it is unknown.
 func ResidentBytes(pid int) int64 {
 	out, err := exec.Command("ps", "-o", "rss=", "-p", strconv.Itoa(pid)).Output()
 	if err != nil {
@@ -21,7 +21,7 @@ func ResidentBytes(pid int) int64 {
 	return kib << 10
 }
 
-// PluginPID gives the process of a plugin, bundled or not, 0 while there is none.
+// PluginPID returns the process ID of a plugin, or 0 if it is not running.
 func (s *Station) PluginPID(name string) int {
 	s.T.Helper()
 	all, err := Children(s.Cmd.Process.Pid)
@@ -36,8 +36,7 @@ func (s *Station) PluginPID(name string) int {
 	return 0
 }
 
-// OpenFiles counts the open files of processes, by their names; nil where the system
-// does not say.
+// OpenFiles returns the number of open files per process name, or nil if the system does not report it.
 func OpenFiles(pids map[string]int) map[string]int {
 	all := map[string]int{}
 	for name, pid := range pids {
@@ -50,14 +49,13 @@ func OpenFiles(pids map[string]int) map[string]int {
 	return all
 }
 
-// StartWithScripts starts a station with the bundled scripts and more, given as names
-// and texts.
+// StartWithScripts starts a station with the bundled scripts and additional ones, given as pairs of name and source.
 func StartWithScripts(t *testing.T, scripts ...string) *Station {
 	t.Helper()
 	return LaunchIn(t, WorkDirWith(t, scripts...))
 }
 
-// WorkDirWith is a work folder with the bundled scripts and more.
+// WorkDirWith is like WorkDir, but adds scripts, given as pairs of name and source.
 func WorkDirWith(t *testing.T, scripts ...string) string {
 	t.Helper()
 	work, folder := WorkDir(t)
@@ -69,7 +67,7 @@ func WorkDirWith(t *testing.T, scripts ...string) string {
 	return work
 }
 
-// CPUTime gives what processes have taken so far; 0 where the system does not say.
+// CPUTime returns the CPU time that the processes have used, or 0 if the system does not report it.
 func CPUTime(pids map[string]int) (sum time.Duration) {
 	const tick = 10 * time.Millisecond // on every Linux that Go runs on
 	for _, pid := range pids {
@@ -89,9 +87,10 @@ func CPUTime(pids map[string]int) (sum time.Duration) {
 	return sum
 }
 
+// HelloPath is the URL path of the bundled hello object.
 const HelloPath = "/objects/tutorial_01_hello"
 
-// PIDs gives the process ids of a station, by their names.
+// PIDs returns the process IDs of the kernel and its plugins by name.
 func (s *Station) PIDs() map[string]int {
 	s.T.Helper()
 	m := s.Plugins()

@@ -16,7 +16,7 @@ import (
 	"testing"
 )
 
-// FreeTime gives the last one that the booking page offers, so that it does not pass during a test.
+// FreeTime returns the last slot on the booking page, which cannot expire during a test.
 func FreeTime(t *testing.T, site string) string {
 	t.Helper()
 	page := Send(t, LoopbackClient(), "GET", site, "", nil)
@@ -27,7 +27,7 @@ func FreeTime(t *testing.T, site string) string {
 	return times[len(times)-1][1]
 }
 
-// StartFeed serves a feed that has not changed since anybody has read it.
+// StartFeed serves a news feed that never changes.
 func StartFeed(t *testing.T) (address string, unchanged *atomic.Bool) {
 	t.Helper()
 	unchanged = &atomic.Bool{}
@@ -45,8 +45,7 @@ func StartFeed(t *testing.T) (address string, unchanged *atomic.Bool) {
 	return feed.URL, unchanged
 }
 
-// WebhookSecrets are those that the senders themselves use in their documents, by the
-// variables of the scripts in RECIPES.md.
+// WebhookSecrets maps the variables in RECIPES.md to the example secrets in each provider's documentation.
 var WebhookSecrets = map[string]string{
 	"DISCORD_PUBLIC_KEY": hex.EncodeToString(DiscordKey.Public().(ed25519.PublicKey)),
 
@@ -57,9 +56,10 @@ var WebhookSecrets = map[string]string{
 	"WAREHOUSE_KEY":  "any",
 }
 
-// DiscordKey is any: Discord shows public keys only.
+// DiscordKey is an arbitrary key, because Discord's documentation shows only public keys.
 var DiscordKey = ed25519.NewKeyFromSeed([]byte("32 bytes that are no real secret"))
 
+// SetSecrets sets the environment variables that the scripts in RECIPES.md read.
 func SetSecrets(t *testing.T) {
 	t.Helper()
 	for name, secret := range WebhookSecrets {
@@ -67,8 +67,7 @@ func SetSecrets(t *testing.T) {
 	}
 }
 
-// LaunchRecipes runs a station with the scripts of RECIPES.md, which visitors reach as
-// DEPLOY.md says, but on a free port.
+// LaunchRecipes starts a station with the scripts of RECIPES.md and the visitor port of DEPLOY.md, moved to a free port.
 func LaunchRecipes(t *testing.T) *Station {
 	t.Helper()
 	work, scripts := WorkDir(t)
@@ -87,22 +86,24 @@ func LaunchRecipes(t *testing.T) *Station {
 	return LaunchIn(t, work)
 }
 
-// SiteURL gives the address of an object's website, for visitors or for the operator as an address of the station is. Go
-// finds it with newClient.
+// SiteURL returns the URL of an object's site at a station address. Request it with LoopbackClient.
 func SiteURL(object, address string) string {
 	return strings.Replace(address, "127.0.0.1", object+".localhost", 1)
 }
 
+// Signed returns the HMAC of a message.
 func Signed(key []byte, message string) []byte {
 	mac := hmac.New(sha256.New, key)
 	_, _ = io.WriteString(mac, message) // a hash takes all
 	return mac.Sum(nil)
 }
 
+// SignGitHub returns the headers with which GitHub would deliver body.
 func SignGitHub(body string) map[string]string {
 	return map[string]string{"X-GitHub-Event": "issues", "X-Hub-Signature-256": "sha256=" + hex.EncodeToString(Signed([]byte(WebhookSecrets["GITHUB_SECRET"]), body))}
 }
 
+// DeliverWebhook posts a webhook and returns the response.
 func DeliverWebhook(t *testing.T, url, contentType, body string, header map[string]string) (status int, answer string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))

@@ -33,7 +33,7 @@ func (c *Cluster) AwaitEqual(t *testing.T, object string) {
 	Within(t, "all copies of "+object+" are equal", took-time.Since(began), 5*time.Second)
 }
 
-// Digest sums up the parts of an object's export that all copies share.
+// Digest returns a summary of the parts of an object's export that all replicas share.
 func (c *Cluster) Digest(m *Member, object string) string {
 	sums := ""
 	err := c.Export(m, object, func(r io.Reader) error {
@@ -60,7 +60,7 @@ func (c *Cluster) Digest(m *Member, object string) string {
 	return sums
 }
 
-// Export reads an export of a station's copy.
+// Export passes the export of m's replica to read.
 func (c *Cluster) Export(m *Member, object string, read func(io.Reader) error) error {
 	resp, err := c.Client.Get(*m.At.Load() + "/api/objects/" + object + "@" + m.ID + "/export")
 	if err != nil {

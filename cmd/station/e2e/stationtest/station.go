@@ -22,6 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
+// ServeCommand returns a command that serves the given folders on a free port.
 func ServeCommand(t *testing.T, scripts, data string) *exec.Cmd {
 	t.Helper()
 	path, err := Binary()
@@ -40,8 +41,7 @@ const Strict = testenv.Soak
 // Patience is how long a test waits for something that must happen.
 const Patience = testenv.Patience
 
-// BundledScripts is a folder with the bundled scripts and nothing else: people who have tried
-// the station have more in that of the checkout. Nobody writes into it.
+// BundledScripts returns a read-only folder with only the bundled scripts. The checkout's own folder may contain a developer's scripts.
 var BundledScripts = sync.OnceValues(func() (string, error) {
 	path, err := Binary()
 	if err != nil {
@@ -61,7 +61,7 @@ type Process struct {
 	Logs           *LockedBuffer
 }
 
-// LockedBuffer keeps what a process writes.
+// LockedBuffer collects the output of a process. It is safe for concurrent use.
 type LockedBuffer struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -96,7 +96,7 @@ func Run(cmd *exec.Cmd) (*Process, error) {
 	}
 }
 
-// Spawn starts a command that serves a station; ready gets its address.
+// Spawn starts a command that serves a station, without waiting. The channel receives the station's URL once it is ready.
 func Spawn(cmd *exec.Cmd) (r *Process, ready chan string, err error) {
 	r = &Process{Cmd: cmd, Done: make(chan struct{}), Logs: &LockedBuffer{}}
 	cmd.Stderr = r.Logs
@@ -127,7 +127,7 @@ func Spawn(cmd *exec.Cmd) (r *Process, ready chan string, err error) {
 	return r, ready, nil
 }
 
-// Signal sends a signal to the process; one that has ended is no error.
+// Signal sends a signal to the process. It returns nil if the process has already exited.
 func (r *Process) Signal(sig syscall.Signal) error {
 	if err := r.Cmd.Process.Signal(sig); !errors.Is(err, os.ErrProcessDone) {
 		return err
@@ -141,7 +141,7 @@ func (r *Process) Kill() {
 	<-r.Done
 }
 
-// Stop ends the process as an interrupt does; it must exit with 0.
+// Stop sends SIGTERM, and returns an error unless the process exits with status 0.
 func (r *Process) Stop() error {
 	if err := r.Signal(syscall.SIGTERM); err != nil {
 		return err
@@ -157,14 +157,13 @@ func (r *Process) Stop() error {
 	return nil
 }
 
-// Station is a running station with what tests ask of it.
+// Station is a running station that belongs to a test.
 type Station struct {
 	*Process
 	T *testing.T
 }
 
-// Start runs `station serve` over a data folder, with the bundled scripts, a free
-// port, and more flags.
+// Start starts a station with the given data folder and flags, the bundled scripts, and a free port.
 func Start(t *testing.T, data string, more ...string) *Station {
 	t.Helper()
 	folder, err := BundledScripts()
@@ -192,7 +191,7 @@ func Launch(t *testing.T, cmd *exec.Cmd) *Station {
 	return &Station{Process: r, T: t}
 }
 
-// Shutdown stops the station in order.
+// Shutdown stops the station gracefully.
 func (s *Station) Shutdown() {
 	s.T.Helper()
 	if err := s.Stop(); err != nil {
@@ -200,12 +199,13 @@ func (s *Station) Shutdown() {
 	}
 }
 
-// Plugins gives the process ids of the kernel's plugins, by their names.
+// Plugins returns the process IDs of the station's plugins by name.
 func (s *Station) Plugins() map[string]int {
 	s.T.Helper()
 	return PluginsOf(s.T, s.Cmd.Process.Pid)
 }
 
+// PluginsOf returns the process IDs of a kernel's plugins by name.
 func PluginsOf(t testing.TB, kernel int) map[string]int {
 	t.Helper()
 	all, err := Children(kernel)
@@ -215,7 +215,7 @@ func PluginsOf(t testing.TB, kernel int) map[string]int {
 	return Plugins(all)
 }
 
-// Plugins picks the plugins of a station among processes, by their names.
+// Plugins returns the process IDs of the plugins among all, by name.
 func Plugins(all []Child) map[string]int {
 	found := map[string]int{}
 	for _, p := range all {
@@ -229,6 +229,7 @@ func Plugins(all []Child) map[string]int {
 	return found
 }
 
+// Child is a child process.
 type Child struct {
 	PID  int
 	Args []string
@@ -255,17 +256,13 @@ func Children(parent int) ([]Child, error) {
 	return list, nil
 }
 
-// Ended reports whether a process is no more than an entry in the table.
-func Ended(t *testing.T, pid int) bool {
-	t.Helper()
-	return Exited(pid)
-}
-
+// Exited reports whether a process is gone or a zombie.
 func Exited(pid int) bool {
 	out, err := exec.Command("ps", "-o", "stat=", "-p", strconv.Itoa(pid)).Output()
 	return err != nil || strings.HasPrefix(strings.TrimSpace(string(out)), "Z")
 }
 
+// Until polls ok until it returns true, and returns how long that took. It fails the test after Patience.
 func Until(t *testing.T, what string, ok func() bool) time.Duration {
 	t.Helper()
 	began := time.Now()
@@ -278,13 +275,12 @@ func Until(t *testing.T, what string, ok func() bool) time.Duration {
 	return time.Since(began)
 }
 
-// Backoff has whoever waits since a moment look again an eighth later: each look may cost
-// a station more than what the test waits for.
+// Backoff sleeps for an eighth of the time since the wait began, so that polling does not slow the station down.
 func Backoff(since time.Time) {
 	time.Sleep(min(max(time.Since(since)/8, 2*time.Millisecond), 100*time.Millisecond))
 }
 
-// Within holds a time limit where the test is strict about it.
+// Within logs a duration, and fails the test if Strict is set and it exceeds limit.
 func Within(t *testing.T, what string, took, limit time.Duration) {
 	t.Helper()
 	t.Logf("%s: %v", what, took.Round(time.Millisecond))
@@ -293,9 +289,10 @@ func Within(t *testing.T, what string, took, limit time.Duration) {
 	}
 }
 
+// CounterPath is the URL path of the bundled counter object.
 const CounterPath = "/objects/tutorial_03_counter"
 
-// Result is what one request gave.
+// Result is the outcome of one request.
 type Result struct {
 	Status int // 0 where none came
 	Count  int
@@ -325,7 +322,7 @@ func Get(ctx context.Context, c *http.Client, url string) Result {
 	return a
 }
 
-// NewClient gives an HTTP client with its own connections.
+// NewClient returns an HTTP client with its own connection pool.
 func NewClient(t *testing.T) *http.Client {
 	tr := &http.Transport{MaxIdleConnsPerHost: 128}
 	t.Cleanup(tr.CloseIdleConnections)
@@ -370,7 +367,7 @@ func (s *Station) logged(path string) map[int]int {
 	}
 }
 
-// GetJSON gets a path, which must answer 200 with JSON.
+// GetJSON requests a path, expects status 200, and decodes the response into v.
 func (s *Station) GetJSON(path string, v any) {
 	s.T.Helper()
 	a := Get(s.T.Context(), NewClient(s.T), s.URL+path)
@@ -382,7 +379,7 @@ func (s *Station) GetJSON(path string, v any) {
 	}
 }
 
-// FollowLogs runs station logs -f on all logs, and gives what it has printed.
+// FollowLogs runs "station logs -f" until the test ends, and returns the buffer that receives its output.
 func FollowLogs(t *testing.T, url string) *LockedBuffer {
 	t.Helper()
 	path, err := Binary()
