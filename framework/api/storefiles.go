@@ -48,7 +48,8 @@ func (a *shared) statFile(ctx context.Context, object id.Object, name string) (s
 	if err != nil {
 		return storage.File{}, err
 	}
-	list, err := a.Store.Files(ctx, storage.FilesQuery{Object: object, Prefix: name, Limit: 1}) // the first with a prefix is the prefix itself
+	// An exact match sorts before all other names with the same prefix.
+	list, err := a.Store.Files(ctx, storage.FilesQuery{Object: object, Prefix: name, Limit: 1})
 	switch {
 	case err != nil:
 		return storage.File{}, err

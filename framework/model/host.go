@@ -64,7 +64,7 @@ type Job struct {
 // Field is one name and value of a query, form or header.
 type Field struct{ Name, Value string }
 
-// Uploaded is one file of a form, whose bytes kernel.Host.Upload has put aside.
+// Uploaded is one file of a form, whose content is staged in storage.
 type Uploaded struct {
 	Field  string // of the form
 	Name   string // as the client calls it, without folders; any text
@@ -78,7 +78,7 @@ type Result struct {
 	Status int     // HTTP status, 200 to 599
 	Header []Field // as the script set them, sorted by name, Content-Type among them where there is a Body; where it is, it goes before that of File; not to be changed
 	Body   []byte
-	File   *storage.File // to send instead of Body, see kernel.Host.ReadFile; nil where there is none
+	File   *storage.File // if not nil, it is sent instead of Body
 	Unsaid bool          // the script returned nothing at all: a "return" may be missing
 
 	// Changed reports that the call changed data or sent a request with side effects, so a client must not simply resend it.

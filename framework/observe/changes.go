@@ -20,7 +20,7 @@ import (
 type ChangesQuery struct {
 	Cursor  string             // Next of an earlier answer; empty to begin now
 	Objects []id.Object        // whose data counts; of all others only versions, homes, and whether they are there
-	Logs    *storage.LogsQuery // which log entries count, of Objects or, if there are none, of all; nil for none. Levels, Text and Fields matter
+	Logs    *storage.LogsQuery // filters the log entries of Objects (all if empty) by Levels, Text and Fields; nil for none
 	Wait    time.Duration      // for a change; 0 does not wait
 }
 

@@ -103,7 +103,8 @@ func (o *Manager) CallerError(err error, c model.Call) error {
 	if model.QuotesPath(&e) {
 		err = errors.New(e.CodeOf())
 	}
-	o.Log.Log(context.Background(), level, "call failed", "object", c.Object, "method", c.Method, "request_id", c.RequestID, "code", e.CodeOf(), "error", err)
+	o.Log.Log(context.Background(), level, "call failed",
+		"object", c.Object, "method", c.Method, "request_id", c.RequestID, "code", e.CodeOf(), "error", err)
 	if !c.Caller.Has(id.RoleOperator) || e.Kind == errs.Refused {
 		e.Line, e.Traceback = 0, ""
 	}

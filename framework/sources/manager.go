@@ -1,13 +1,6 @@
-// Package sources brings scripts into service as objects. It keeps their files, the versions in storage and, in a
-// cluster, the registry equal: reconcile.go has the rules, and the other files say when they are applied.
-//
-//	start.go      when the station starts
-//	watch.go      when files change
-//	publish.go    when somebody saves over HTTP
-//	draft.go      never: it says what a save would do
-//	cluster.go    when other stations change something
-//	modules.go    to the modules that scripts require
-//	sites.go      to the host names that scripts have
+// Package sources puts scripts into service as objects. It keeps their files, their versions in storage and, in a cluster, the
+// registry consistent. It also provides what depends on an object's script: metadata, access checks, tests and dry runs.
+// DESIGN.md maps the files.
 package sources
 
 import (

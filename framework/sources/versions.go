@@ -105,9 +105,11 @@ func unified(path string, from, to storage.Version) ([]byte, error) {
 	var all strings.Builder
 	for _, name := range names {
 		label := func(v storage.Version) string { return fmt.Sprintf("%s\tversion %d", name, v.Number) }
-		text, err := udiff.ToUnified(label(from), label(to), before[name], udiff.Lines(before[name], after[name]), udiff.DefaultContextLines)
+		edits := udiff.Lines(before[name], after[name])
+		text, err := udiff.ToUnified(label(from), label(to), before[name], edits, udiff.DefaultContextLines)
 		if err != nil {
-			return nil, errs.Wrap(errs.Internal, "sources.Diff", err, "The versions %d and %d of %q cannot be compared.", from.Number, to.Number, name)
+			return nil, errs.Wrap(errs.Internal, "sources.Diff", err,
+				"The versions %d and %d of %q cannot be compared.", from.Number, to.Number, name)
 		}
 		all.WriteString(text)
 	}

@@ -26,7 +26,8 @@ func (m *Member) Health(plugins []pluginhost.Status) health.Health {
 	if c := m.Replicator.SyncProgress(); !c.Done {
 		copied.Problem = fmt.Sprintf("The station has synced %d of %d objects that changed on its peers.", c.Copied, c.Objects)
 		if len(c.Waits) > 0 {
-			copied.Problem += fmt.Sprintf(" It waits for %q to say what has changed there. If that lasts, compare their versions with \"station members\".", c.Waits)
+			copied.Problem += fmt.Sprintf(" It waits for %q to say what has changed there. "+
+				"If that lasts, compare their versions with \"station members\".", c.Waits)
 		}
 	}
 	is.Checks = append(is.Checks, copied)
@@ -42,14 +43,22 @@ func (m *Member) PeerReasons(responded func(id.Station) bool) (all []health.Reas
 		switch {
 		case !responded(peer.Station) && !peer.Drained: // a drained station was stopped on purpose
 			all = append(all, health.Reason{
-				Kind: health.ReasonStation, Grade: health.Critical, Station: peer.Station, Since: peer.Heartbeat,
+				Kind:    health.ReasonStation,
+				Grade:   health.Critical,
+				Station: peer.Station,
+				Since:   peer.Heartbeat,
 				Problem: fmt.Sprintf("The station %s does not answer. Restart it, or check its log and its network. "+
 					"If it is permanently lost, see CLUSTER.md for how to replace it.", peer.Station),
 			})
 		case peer.Active && peer.Lag >= warningLag:
 			r := health.Reason{
-				Kind: health.ReasonReplicas, Grade: health.Warning, Station: peer.Station, Weight: uint64(peer.Lag.Seconds()), Since: time.Now().Add(-peer.Lag),
-				Problem: fmt.Sprintf("The station %s lacks the changes of the last %s. Its network or its disk is too slow.", peer.Station, health.Duration(peer.Lag)),
+				Kind:    health.ReasonReplicas,
+				Grade:   health.Warning,
+				Station: peer.Station,
+				Weight:  uint64(peer.Lag.Seconds()),
+				Since:   time.Now().Add(-peer.Lag),
+				Problem: fmt.Sprintf("The station %s lacks the changes of the last %s. Its network or its disk is too slow.",
+					peer.Station, health.Duration(peer.Lag)),
 			}
 			if peer.Lag >= criticalLag {
 				r.Grade = health.Critical

@@ -18,7 +18,8 @@ func Typed[Q, A any](do func(context.Context, id.Station, Q) (A, error)) Handler
 	return func(ctx context.Context, from id.Station, request []byte) (any, error) {
 		var q Q
 		if err := json.Unmarshal(request, &q); err != nil {
-			return nil, errs.Wrap(errs.Invalid, "fanout", err, "The station does not understand what %q asks; do they run the same version?", from)
+			return nil, errs.Wrap(errs.Invalid, "fanout", err,
+				"The station does not understand what %q asks; do they run the same version?", from)
 		}
 		return do(ctx, from, q)
 	}

@@ -287,6 +287,7 @@ func TestMessages(t *testing.T) {
 		t.Error("a message shows what may be a secret")
 	}
 	text := strings.ReplaceAll(got.String(), t.TempDir(), "")
+	text = strings.ReplaceAll(text, topLevelSettings(), "<settings>") // so that a new setting does not change the golden file
 	if *update {
 		if err := os.WriteFile(golden, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
@@ -376,4 +377,11 @@ func TestExample(t *testing.T) {
 			t.Errorf("a line of %d bytes: %s", len(line), line)
 		}
 	}
+}
+
+// topLevelSettings returns the names of the settings outside of blocks, as messages list them.
+func topLevelSettings() string {
+	names := slices.DeleteFunc(config.Declared(nil).Names(), func(name string) bool { return name == "listen" })
+	last := len(names) - 1
+	return strings.Join(names[:last], ", ") + " and " + names[last]
 }

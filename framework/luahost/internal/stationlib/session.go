@@ -43,10 +43,14 @@ type Limits struct {
 	Request  int // bytes of the request that a script gives another object
 }
 
-// Settings are what the station's configuration says to scripts. A new one is a field here, and read by its library.
+// Settings are the parts of the station's configuration that the libraries read.
 type Settings struct {
 	Env      map[string]string // the environment variables that scripts may read
 	Outgoing outgoing.Settings
+
+	// Values has every top-level setting by name, as validated text, with secrets masked. A library can read a new setting here
+	// without further wiring. Values is nil in tests that do not set it.
+	Values map[string]string
 }
 
 // Session is what the libraries know of a script and of the call that runs. It is the Owner of the script's VM.
