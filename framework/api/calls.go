@@ -7,6 +7,7 @@ import (
 
 	"github.com/dbbasic/station/framework/api/apitypes"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/recorder"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 )
@@ -21,7 +22,7 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apityp
 	if err != nil {
 		return nil, err
 	}
-	list = slices.DeleteFunc(list, func(c model.EndedCall) bool { return p["errors"] == "true" && c.Sent == nil })
+	list = slices.DeleteFunc(list, func(c recorder.EndedCall) bool { return p["errors"] == "true" && c.Sent == nil })
 	if one && len(list) == 0 {
 		_, _, err = x.Monitor.RecordedCall(object, requestID) // which says that there is none
 	}
@@ -72,7 +73,7 @@ func (x *exchange) callResult(ctx context.Context, c *model.Call, result model.R
 	return &apitypes.CallResult{ObjectID: c.Object, RequestID: x.id, Response: x.renderResponse(ctx, c, result, err, nil)}
 }
 
-func toCall(c *model.EndedCall) apitypes.Call {
+func toCall(c *recorder.EndedCall) apitypes.Call {
 	caller := "operator"
 	if c.Visitor {
 		caller = "visitor"
@@ -94,7 +95,7 @@ func toCall(c *model.EndedCall) apitypes.Call {
 		Caller:         caller,
 		CallerObjectID: c.Caller,
 		Replayable:     c.Sent != nil && c.Sent.Lost == "",
-		ReplayedAs:     c.RepeatedAs,
+		ReplayedAs:     c.ReplayedAs,
 	}
 	if c.Sent == nil {
 		return call

@@ -114,7 +114,7 @@ func (x *exchange) described(ctx context.Context, object id.Object, w *apitypes.
 // inside gives the exchange of a request that is tried: as if it had come to the object's site.
 func (x *exchange) inside(object id.Object, r *http.Request, caller id.Caller) *exchange {
 	inner := &exchange{
-		listener: x.listener, w: &recorder{header: http.Header{}}, r: r, id: x.id, simulated: true,
+		listener: x.listener, w: &responseBuffer{header: http.Header{}}, r: r, id: x.id, simulated: true,
 		origin: origin{Sender: sameOrigin, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
 	}
 	if !caller.Has(id.RoleOperator) {
@@ -287,7 +287,7 @@ func (x *exchange) renderResponse(
 	if err != nil {
 		inner.fail(err)
 	}
-	a, _ := inner.w.(*recorder)
+	a, _ := inner.w.(*responseBuffer)
 	response := apitypes.ObjectResponse{Status: a.status, Headers: map[string]string{}, BodyTruncated: a.cut}
 	for name, values := range a.header {
 		response.Headers[name] = strings.Join(values, "\n")
@@ -300,8 +300,8 @@ func (x *exchange) renderResponse(
 	return response
 }
 
-// recorder is an http.ResponseWriter that keeps what it gets, up to maxAnswer bytes of the body.
-type recorder struct {
+// responseBuffer is an http.ResponseWriter that keeps what it gets, up to maxAnswer bytes of the body.
+type responseBuffer struct {
 	header http.Header
 	status int
 	body   []byte
@@ -311,13 +311,13 @@ type recorder struct {
 const maxAnswer = 4 << 20 // bytes
 
 // Header implements http.ResponseWriter.
-func (a *recorder) Header() http.Header { return a.header }
+func (a *responseBuffer) Header() http.Header { return a.header }
 
 // WriteHeader implements http.ResponseWriter.
-func (a *recorder) WriteHeader(status int) { a.status = status }
+func (a *responseBuffer) WriteHeader(status int) { a.status = status }
 
 // Write implements io.Writer.
-func (a *recorder) Write(b []byte) (int, error) {
+func (a *responseBuffer) Write(b []byte) (int, error) {
 	room := min(len(b), maxAnswer-len(a.body))
 	a.body = append(a.body, b[:room]...)
 	a.cut = a.cut || room < len(b)

@@ -6,7 +6,7 @@ import (
 
 	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/luahost/routes"
-	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/recorder"
 	"github.com/dbbasic/station/sdk/id"
 )
 
@@ -19,7 +19,7 @@ type Redaction struct {
 
 // Calls returns the recent calls of an object that runs here, redacted and newest first. A requestID that is not empty selects
 // the calls with that request ID or call ID.
-func (v *Views) Calls(ctx context.Context, object id.Object, requestID string) ([]model.EndedCall, error) {
+func (v *Views) Calls(ctx context.Context, object id.Object, requestID string) ([]recorder.EndedCall, error) {
 	calls, err := v.Monitor.RecentCalls(object, requestID)
 	if err != nil {
 		return nil, err

@@ -183,7 +183,7 @@ func (m *Monitor) Failures(now time.Time) map[id.Object]stats.Failures {
 
 // RecentCalls returns the last calls of an object, newest first and not redacted. A requestID that is not empty selects
 // the calls with that request id or call id. It returns errs.NotFound if the object is not in service.
-func (m *Monitor) RecentCalls(name id.Object, requestID string) ([]model.EndedCall, error) {
+func (m *Monitor) RecentCalls(name id.Object, requestID string) ([]recorder.EndedCall, error) {
 	o := m.object(name)
 	if o == nil {
 		return nil, kernel.NotInService(name)

@@ -9,13 +9,14 @@ import (
 	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/luahost/routes"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/observe/recorder"
 )
 
 // urlHeaders are the request headers in which browsers and proxies repeat the URL of a page, such as a login link.
 var urlHeaders = []string{"Referer", "X-Forwarded-Uri", "X-Original-Uri", "X-Original-Url"}
 
 // redactCall masks a recorded call. It replaces the fields of c and c.Sent without modifying what they referred to.
-func redactCall(names redact.Names, table *routes.Table, c *model.EndedCall) {
+func redactCall(names redact.Names, table *routes.Table, c *recorder.EndedCall) {
 	c.Path = redactPath(names, table, c.Method, c.Path)
 	c.Query = names.Query(c.Query)
 	sent := c.Sent

@@ -53,7 +53,7 @@ func (c *Calls) Add(to *List, e *kernel.CallEvent) {
 
 // describe gives a call as it is listed, and the bytes that it takes. Its texts are copies which share one piece of memory:
 // those of the call may be parts of the whole request.
-func describe(e *kernel.CallEvent) (ended model.EndedCall, size int) {
+func describe(e *kernel.CallEvent) (ended EndedCall, size int) {
 	status, code, message := e.Status, "", ""
 	if e.Err != nil {
 		err := errs.From(e.Err)
@@ -75,7 +75,7 @@ func describe(e *kernel.CallEvent) (ended model.EndedCall, size int) {
 		text, all = all[:len(s)], all[len(s):]
 		return text
 	}
-	return model.EndedCall{
+	return EndedCall{
 		RequestID: next(e.Call.RequestID),
 		Method:    next(e.Call.Method),
 		Path:      next(e.Call.Route),
@@ -110,9 +110,9 @@ const maxShown = 1 << 20
 
 // Of returns the last calls of an object, the newest first: all, or those with a request id or call id. They are not masked,
 // and the caller must not modify the slices in them.
-func (c *Calls) Of(l *List, requestID string) []model.EndedCall {
+func (c *Calls) Of(l *List, requestID string) []EndedCall {
 	all := c.all(l)
-	list := make([]model.EndedCall, 0, len(all))
+	list := make([]EndedCall, 0, len(all))
 	shown := 0
 	for i := range all {
 		if requestID != "" && !all[i].hasID(requestID) {

@@ -170,7 +170,7 @@ func TestACallIsMadeAgainOnce(t *testing.T) {
 	if _, _, err := c.Recorded(&l, "night"); err != nil {
 		t.Errorf("a try changes nothing, but: %v", err)
 	}
-	if got := c.Of(&l, "")[0].RepeatedAs; got != "noon" {
+	if got := c.Of(&l, "")[0].ReplayedAs; got != "noon" {
 		t.Errorf("it was repeated as %q", got)
 	}
 }

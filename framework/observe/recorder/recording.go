@@ -93,7 +93,7 @@ func (c *call) hasID(name string) bool {
 }
 
 // list returns the call for a listing, unmasked. Unless whole is set, it leaves out the query, headers and body.
-func (c *call) list(whole bool) model.EndedCall {
+func (c *call) list(whole bool) EndedCall {
 	listed := c.EndedCall
 	if !whole {
 		listed.Omitted, listed.Query = true, ""
@@ -104,9 +104,9 @@ func (c *call) list(whole bool) model.EndedCall {
 	}
 	listed.CallID = k.id
 	if r := k.repeated.Load(); r != nil {
-		listed.RepeatedAs = r.as
+		listed.ReplayedAs = r.as
 	}
-	listed.Sent = &model.Sent{Type: k.call.Type, Size: k.size, Lost: c.lost(), Warning: k.warning}
+	listed.Sent = &Sent{Type: k.call.Type, Size: k.size, Lost: c.lost(), Warning: k.warning}
 	if !whole {
 		return listed
 	}

@@ -3,8 +3,6 @@ package recorder
 import (
 	"slices"
 	"sync"
-
-	"github.com/dbbasic/station/framework/model"
 )
 
 // ring has calls of all objects. Beyond its limit it drops the oldest one, whichever object that is of.
@@ -24,7 +22,7 @@ type list struct {
 
 // call is a call that is kept.
 type call struct {
-	model.EndedCall
+	EndedCall
 	recording *recording // what a repetition needs; nil if the call has not failed
 	size      int        // bytes that it takes
 	of        *list
