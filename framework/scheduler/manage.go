@@ -22,7 +22,7 @@ func (q Queue) ManageJob(ctx context.Context, order JobOrder, sending func(jobs.
 		}
 		switch {
 		case sending(j):
-			return errs.New(errs.Conflict, "other_job", "The job %q is sending at this moment: see what becomes of it.", j.Name)
+			return errs.New(errs.Conflict, "job_mismatch", "The job %q is being sent; wait for its result.", j.Name)
 		case order.Action == CancelJob:
 			tx.DeleteJob(j.Key())
 			return tx.Audit("job cancelled", map[string]any{"job": j.Name})
@@ -74,10 +74,10 @@ func findJob(table jobs.Table, order JobOrder) (jobs.Job, error) {
 	case len(calling) == 1:
 		return calling[0], nil
 	case len(calling) > 1:
-		return jobs.Job{}, errs.New(errs.Conflict, "other_job",
+		return jobs.Job{}, errs.New(errs.Conflict, "job_mismatch",
 			"%d jobs do %q: give the name of one, as \"station jobs ls %s\" shows it.", len(calling), order.Name, order.Object)
 	case wrongState:
-		return jobs.Job{}, errs.New(errs.Conflict, "other_job", "%s", order.Action.refusal())
+		return jobs.Job{}, errs.New(errs.Conflict, "job_mismatch", "%s", order.Action.refusal())
 	}
 	return jobs.Job{}, errs.New(errs.NotFound, "no_such_job",
 		"The object %q has no job %q; if it had one, that has run.", order.Object, order.Name)
