@@ -51,7 +51,7 @@ func TestConflicts(t *testing.T) {
 		t.Fatalf("%s counts %d after %d", object, after, before)
 	}
 
-	if out := run("station conflicts ls -o tsv"); !strings.HasSuffix(out, fmt.Sprintf("\n%s\t%s\tstation9\t%s\n", change, object, home.ID)) {
+	if out := run("station conflicts ls -o tsv"); !strings.HasSuffix(out, fmt.Sprintf("\n%s\t%s\tstation9\n", change, object)) {
 		t.Errorf("station conflicts ls: %s", out)
 	}
 	if out := run("station conflicts show " + change); !strings.Contains(out, fmt.Sprintf(`"state":{"count":%d}`, before)) {

@@ -63,7 +63,7 @@ func part(t *testing.T, c *stationtest.Cluster) {
 			t.Errorf("the two keys of the call %s are there: %t, %t", a.call, one, two)
 		}
 	}
-	if out := stationRow(c, t, &stationtest.Station{Process: others[0].Process, T: t}, "conflicts ls -o tsv"); !strings.Contains(out, "\t"+same+"\t"+lone.ID+"\t") || strings.Contains(out, apart) {
+	if out := stationRow(c, t, &stationtest.Station{Process: others[0].Process, T: t}, "conflicts ls -o tsv"); !strings.Contains(out, "\t"+same+"\t"+lone.ID+"\n") || strings.Contains(out, apart) {
 		t.Errorf("station conflicts ls: %s", out)
 	}
 }
