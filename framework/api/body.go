@@ -80,7 +80,7 @@ func (x *exchange) unpackBody() error {
 		x.r.Body, x.r.ContentLength, x.gzipped = &gzipBody{ReadCloser: compressed}, -1, true
 		return nil
 	}
-	return x.plainBody()
+	return x.requireUncompressed()
 }
 
 // gzipBody unpacks a body.
@@ -104,9 +104,9 @@ func (x *exchange) contentEncoding() string {
 	return strings.Join(x.r.Header["Content-Encoding"], ", ")
 }
 
-// plainBody refuses a body that is packed. Some senders take the header for one of a
+// requireUncompressed refuses a body that is packed. Some senders take the header for one of a
 // charset.
-func (x *exchange) plainBody() error {
+func (x *exchange) requireUncompressed() error {
 	switch enc := x.contentEncoding(); strings.ToLower(enc) {
 	case "", "identity", "utf-8", "utf8":
 		return nil

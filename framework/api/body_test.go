@@ -126,7 +126,7 @@ func TestClientGone(t *testing.T) {
 func TestArchives(t *testing.T) {
 	s := open(t, "a.lua", echo)
 	s.do("POST", "/objects/a", "", "X-Request-Id: once")
-	s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 2*streamPiece))
+	s.do("PUT", "/api/objects/a/files/f", strings.Repeat("x", 2*streamChunkSize))
 	archive := s.do("GET", "/api/objects/a/export", "")
 	for name, want := range map[string]string{"Content-Type": tarType, "Content-Disposition": `attachment; filename="a.tar"`, "Cache-Control": "no-store"} {
 		if got := archive.Header.Get(name); got != want {

@@ -32,7 +32,7 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apityp
 // makeCall serves POST /api/objects/{id}/calls. It needs a right of its own, since a repeated call acts as who made it.
 func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*apitypes.CallResult, error) {
 	var sent apitypes.CallRequest
-	if _, err := x.readExactly("call", &sent); err != nil {
+	if _, err := x.readStrictJSON("call", &sent); err != nil {
 		return nil, err
 	}
 	if sent.Replay == "" && sent.Method == "" {
@@ -52,7 +52,7 @@ func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*api
 
 // sendCall makes the call that a client describes.
 func (x *exchange) sendCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*apitypes.CallResult, error) {
-	inner, c, err := x.described(ctx, object, w)
+	inner, c, err := x.describedCall(ctx, object, w)
 	if err != nil {
 		return nil, err
 	}

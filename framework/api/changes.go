@@ -80,7 +80,7 @@ func (b *beats) last(ctx context.Context, x *exchange) (*apitypes.Heartbeat, err
 
 func (x *exchange) beat(ctx context.Context) (*apitypes.Heartbeat, error) {
 	stations := x.Cluster.Info(ctx)
-	stats, err := x.figures(ctx, "", args{})
+	stats, err := x.stats(ctx, "", args{})
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +109,7 @@ func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 	if len(q.Objects) > maxNamed {
 		return q, errs.New(errs.Invalid, "bad_parameter", `"object" has up to %d ids, separated by commas.`, maxNamed)
 	}
-	wanted, err := wants(p, "logs")
+	wanted, err := boolParam(p, "logs")
 	if err != nil {
 		return q, err
 	}

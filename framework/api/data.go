@@ -109,10 +109,10 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (*apityp
 // setState serves PUT /api/objects/{id}/state?key=K: the body is the value. Its type is not looked
 // at closely: whoever sends curl -d or a file means JSON here.
 func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
-	if err := x.changesKey(p); err != nil {
+	if err := x.requireKey(p); err != nil {
 		return nil, err
 	}
-	if err := x.plainBody(); err != nil {
+	if err := x.requireUncompressed(); err != nil {
 		return nil, err
 	}
 	media, _, err := contentType(x.r.Header.Get("Content-Type"))
@@ -143,12 +143,12 @@ func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*api
 
 // deleteState serves DELETE /api/objects/{id}/state?key=K.
 func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
-	if err := x.changesKey(p); err != nil {
+	if err := x.requireKey(p); err != nil {
 		return nil, err
 	}
 	match, err := x.matchTag("key")
 	if err == nil {
-		err = x.unconditional("If-None-Match")
+		err = x.refuseConditions("If-None-Match")
 	}
 	if err != nil {
 		return nil, err
@@ -157,8 +157,8 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (*
 	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "The key is deleted"), Key: p["key"]}, err
 }
 
-// changesKey checks what the requests that change a key have in common.
-func (x *exchange) changesKey(p args) error {
+// requireKey checks what the requests that change a key have in common.
+func (x *exchange) requireKey(p args) error {
 	if _, sent := p["key"]; !sent {
 		return errs.New(errs.Invalid, "bad_parameter", "The parameter \"key\" is missing.")
 	}
@@ -224,7 +224,7 @@ func (x *exchange) ifAbsent() (bool, error) {
 // fileType gives the media type of a body that is a file. What curl says where nobody
 // told it a type stands for none.
 func (x *exchange) fileType() (string, error) {
-	if err := x.plainBody(); err != nil {
+	if err := x.requireUncompressed(); err != nil {
 		return "", err
 	}
 	if x.r.Header.Get("Content-Range") != "" {

@@ -24,7 +24,7 @@ import (
 // try serves POST /api/try. The home of the object has what is to be copied.
 func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryRunResult, error) {
 	var w apitypes.DryRunRequest
-	sent, err := x.readExactly("trial", &w)
+	sent, err := x.readStrictJSON("trial", &w)
 	if err != nil {
 		return nil, err
 	}
@@ -49,9 +49,9 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 		}
 	}
 	if w.Replay != "" || w.Job != "" {
-		return x.tried(ctx, t)
+		return x.runDryRun(ctx, t)
 	}
-	inner, c, err := x.described(ctx, object, &w.ObjectRequest)
+	inner, c, err := x.describedCall(ctx, object, &w.ObjectRequest)
 	if err != nil {
 		return nil, err
 	}
@@ -67,19 +67,19 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 	if err != nil { // as the client of the real call would read it
 		return x.dryRunResult(ctx, &model.Tried{Call: t.Call, Err: err}), nil
 	}
-	return x.tried(ctx, t)
+	return x.runDryRun(ctx, t)
 }
 
-// readExactly reads the fields of a JSON body, which may have no others, and gives the body.
-func (x *exchange) readExactly(what string, to any) (sent []byte, err error) {
-	if err = x.plainBody(); err == nil {
+// readStrictJSON reads the fields of a JSON body, which may have no others, and gives the body.
+func (x *exchange) readStrictJSON(what string, to any) (sent []byte, err error) {
+	if err = x.requireUncompressed(); err == nil {
 		sent, err = x.readBody()
 	}
 	if err == nil {
 		err = jsonFields(sent, what, to)
 	}
 	if err == nil {
-		err = noOthers(sent, to)
+		err = checkKnownFields(sent, to)
 	}
 	return sent, err
 }
@@ -93,8 +93,8 @@ func draft(object id.Object, sent *apitypes.SourceRequest) (*sources.Publication
 	return &p, err
 }
 
-// described gives the call that a client describes, without its body, and the exchange that it would have come by.
-func (x *exchange) described(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*exchange, model.Call, error) {
+// describedCall gives the call that a client describes, without its body, and the exchange that it would have come by.
+func (x *exchange) describedCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*exchange, model.Call, error) {
 	r, err := buildRequest(ctx, w, x.siteOf(string(object)))
 	if err != nil {
 		return nil, model.Call{}, err
@@ -107,12 +107,12 @@ func (x *exchange) described(ctx context.Context, object id.Object, w *apitypes.
 	if w.Visitor {
 		caller = id.Caller{}
 	}
-	inner := x.inside(object, r, caller)
+	inner := x.simulatedExchange(object, r, caller)
 	return inner, inner.newCall(object, query), nil
 }
 
-// inside gives the exchange of a request that is tried: as if it had come to the object's site.
-func (x *exchange) inside(object id.Object, r *http.Request, caller id.Caller) *exchange {
+// simulatedExchange gives the exchange of a request that is tried: as if it had come to the object's site.
+func (x *exchange) simulatedExchange(object id.Object, r *http.Request, caller id.Caller) *exchange {
 	inner := &exchange{
 		listener: x.listener, w: &responseBuffer{header: http.Header{}}, r: r, id: x.id, simulated: true,
 		origin: origin{Sender: sameOrigin, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
@@ -204,37 +204,37 @@ func parseReply(w *apitypes.Reply) (sources.Reply, error) {
 	return r, err
 }
 
-// tried makes a call that changes nothing, and says what came of it.
-func (x *exchange) tried(ctx context.Context, t sources.DryRun) (*apitypes.DryRunResult, error) {
-	tried, err := x.Sources.DryRun(ctx, t)
+// runDryRun makes a call that changes nothing, and says what came of it.
+func (x *exchange) runDryRun(ctx context.Context, t sources.DryRun) (*apitypes.DryRunResult, error) {
+	run, err := x.Sources.DryRun(ctx, t)
 	if err != nil {
 		return nil, err
 	}
-	return x.dryRunResult(ctx, tried), nil
+	return x.dryRunResult(ctx, run), nil
 }
 
-func (x *exchange) dryRunResult(ctx context.Context, tried *model.Tried) *apitypes.DryRunResult {
+func (x *exchange) dryRunResult(ctx context.Context, run *model.Tried) *apitypes.DryRunResult {
 	result := &apitypes.DryRunResult{
-		ObjectID:       tried.Call.Object,
-		Version:        tried.Version,
-		DurationMS:     milliseconds(tried.Took, time.Microsecond),
-		PendingRequest: toOutgoingRequest(tried.Asks),
-		Log: convertAll(tried.Log, func(e *model.TriedEntry) apitypes.LogEntry {
+		ObjectID:       run.Call.Object,
+		Version:        run.Version,
+		DurationMS:     milliseconds(run.Took, time.Microsecond),
+		PendingRequest: toOutgoingRequest(run.Asks),
+		Log: convertAll(run.Log, func(e *model.TriedEntry) apitypes.LogEntry {
 			entry := toLogEntry(&e.Entry)
 			entry.ObjectID = e.Object
 			return entry
 		}),
-		State: convertAll(tried.State, func(k *model.TriedKey) apitypes.KeyDiff {
+		State: convertAll(run.State, func(k *model.TriedKey) apitypes.KeyDiff {
 			return apitypes.KeyDiff{ObjectID: k.Object, Key: k.Key, Before: orNil(k.Before), After: orNil(k.After)}
 		}),
-		Files: convertAll(tried.Files, func(f *model.TriedFile) apitypes.FileDiff {
+		Files: convertAll(run.Files, func(f *model.TriedFile) apitypes.FileDiff {
 			return apitypes.FileDiff{ObjectID: f.Object, Name: f.Name, Before: toFileContent(f.Before), After: toFileContent(f.After)}
 		}),
-		Jobs:    convertAll(tried.Jobs, toJobDiff),
-		Omitted: tried.Omitted,
+		Jobs:    convertAll(run.Jobs, toJobDiff),
+		Omitted: run.Omitted,
 	}
-	if tried.Asks == nil {
-		result.Response = new(x.renderResponse(ctx, &tried.Call, tried.Result, tried.Err, tried))
+	if run.Asks == nil {
+		result.Response = new(x.renderResponse(ctx, &run.Call, run.Result, run.Err, run))
 	}
 	return result
 }
@@ -273,11 +273,11 @@ func toOutgoingRequest(s *model.Sending) *apitypes.OutgoingRequest {
 // renderResponse returns the response that the client of a call would receive. trial supplies the files of a dry run, and is nil
 // for a live call.
 func (x *exchange) renderResponse(
-	ctx context.Context, c *model.Call, r model.Result, err error, trial *model.Tried,
+	ctx context.Context, c *model.Call, r model.Result, err error, dryRun *model.Tried,
 ) apitypes.ObjectResponse {
-	inner := x.inside(c.Object, requestOf(ctx, c), c.Caller)
+	inner := x.simulatedExchange(c.Object, requestOf(ctx, c), c.Caller)
 	defer inner.release()
-	inner.invoked, inner.dryRun = true, trial
+	inner.invoked, inner.dryRun = true, dryRun
 	if c.Job != nil { // nobody gets what its function returns
 		r.Status = http.StatusNoContent
 	}
@@ -300,7 +300,7 @@ func (x *exchange) renderResponse(
 	return response
 }
 
-// responseBuffer is an http.ResponseWriter that keeps what it gets, up to maxAnswer bytes of the body.
+// responseBuffer is an http.ResponseWriter that keeps what it gets, up to maxBufferedResponse bytes of the body.
 type responseBuffer struct {
 	header http.Header
 	status int
@@ -308,7 +308,7 @@ type responseBuffer struct {
 	cut    bool
 }
 
-const maxAnswer = 4 << 20 // bytes
+const maxBufferedResponse = 4 << 20 // bytes
 
 // Header implements http.ResponseWriter.
 func (a *responseBuffer) Header() http.Header { return a.header }
@@ -318,7 +318,7 @@ func (a *responseBuffer) WriteHeader(status int) { a.status = status }
 
 // Write implements io.Writer.
 func (a *responseBuffer) Write(b []byte) (int, error) {
-	room := min(len(b), maxAnswer-len(a.body))
+	room := min(len(b), maxBufferedResponse-len(a.body))
 	a.body = append(a.body, b[:room]...)
 	a.cut = a.cut || room < len(b)
 	return len(b), nil

@@ -46,16 +46,16 @@ func TestWrongTries(t *testing.T) {
 // TestTryUploadWithDraft: a draft gets a file that the object would refuse, also one of a new object, and nothing of it stays.
 func TestTryUploadWithDraft(t *testing.T) {
 	s := open(t, "a.lua", `function GET() end`)
-	trial := func(object, code string) response {
+	dryRun := func(object, code string) response {
 		return s.do("POST", "/api/try", `{"object_id": "`+object+`", "method": "POST", "headers": {"Content-Type": "multipart/form-data; boundary=X"},
 			"body": "--X\r\nContent-Disposition: form-data; name=\"cat\"; filename=\"cat.txt\"\r\n\r\nmiau\r\n--X--\r\n", "draft": {"code": "`+code+`"}}`)
 	}
 	for _, object := range []string{"a", "new"} {
-		if a := trial(object, `function POST(request, call) return files.put('cat', call.files.cat).size end`); a.StatusCode != http.StatusOK || !strings.Contains(a.body, `"body":"4"`) || !strings.Contains(a.body, `"name":"cat"`) {
+		if a := dryRun(object, `function POST(request, call) return files.put('cat', call.files.cat).size end`); a.StatusCode != http.StatusOK || !strings.Contains(a.body, `"body":"4"`) || !strings.Contains(a.body, `"name":"cat"`) {
 			t.Errorf("a draft of %s that takes files: %d %s", object, a.StatusCode, a.body)
 		}
 	}
-	if a := trial("a", `function GET() end`); !strings.Contains(a.body, "The object does not answer POST") {
+	if a := dryRun("a", `function GET() end`); !strings.Contains(a.body, "The object does not answer POST") {
 		t.Errorf("a draft that takes none: %d %s", a.StatusCode, a.body)
 	}
 	s.do("GET", "/api/objects/a/files", "").want(t, http.StatusOK, `{"status":"ok","object_id":"a","files":[],"count":0}`)

@@ -59,9 +59,9 @@ func (x *exchange) sendErrorPage(status int, e *errs.Error) {
 	x.sendPage(status, p.write("error"), []string{errorPolicy})
 }
 
-// sendNothingPage tells the operator that the object answers with nothing. Browsers do nothing then, which looks as if the station
+// sendEmptyResultPage tells the operator that the object answers with nothing. Browsers do nothing then, which looks as if the station
 // did not work, and most often the script lacks a `return`.
-func (x *exchange) sendNothingPage() {
+func (x *exchange) sendEmptyResultPage() {
 	p := errorPage{
 		Style: template.CSS(errorStyle), RequestID: x.id,
 		Message: "The script returned nothing, so that browsers stay at the page before. Is a “return” missing?",

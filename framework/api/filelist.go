@@ -30,7 +30,7 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apityp
 	if err := oneOf(p, "order", "name", "newest"); err != nil {
 		return nil, err
 	}
-	most, err := limit(p, math.MaxInt)
+	pageSize, err := limit(p, math.MaxInt)
 	if err != nil {
 		return nil, err
 	}
@@ -40,8 +40,8 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apityp
 	}
 	q := storage.FilesQuery{Object: object, Prefix: p["prefix"]}
 	delimiter, newest := p["delimiter"], p["order"] == "newest"
-	if delimiter == "" && !newest && most < math.MaxInt {
-		q.After, q.Limit = after, most // no other file has to be read
+	if delimiter == "" && !newest && pageSize < math.MaxInt {
+		q.After, q.Limit = after, pageSize // no other file has to be read
 	}
 	all, more, err := x.listFiles(ctx, q)
 	if err != nil {
@@ -55,8 +55,8 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apityp
 	}
 	page = slices.DeleteFunc(page, func(f listed) bool { return f.place <= after })
 	slices.SortFunc(page, func(a, b listed) int { return cmp.Compare(a.place, b.place) })
-	if len(page) > most {
-		page, more = page[:most], true
+	if len(page) > pageSize {
+		page, more = page[:pageSize], true
 	}
 	list := &apitypes.FileList{ObjectID: object, Files: []apitypes.File{}}
 	if delimiter != "" {

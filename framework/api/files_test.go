@@ -117,11 +117,11 @@ func TestUploadsRefused(t *testing.T) {
 // TestLargestForm: one just below all limits is taken, as long as there is memory for the
 // fields of all.
 func TestLargestForm(t *testing.T) {
-	most := strings.Repeat(formPart(`name="b"; filename="b"`, "", "x"), maxParts) + formPart(`name="b"`, "", strings.Repeat("x", maxBody-64<<10)) + formEnd
+	largestForm := strings.Repeat(formPart(`name="b"; filename="b"`, "", "x"), maxParts) + formPart(`name="b"`, "", strings.Repeat("x", maxBody-64<<10)) + formEnd
 	s := open(t, "a.lua", "function POST(_, call) return #call.uploads end")
-	s.do("POST", "/objects/a", most, multiPart).want(t, 200, "100")
+	s.do("POST", "/objects/a", largestForm, multiPart).want(t, 200, "100")
 	must(t, s.Handler.(*listener).operators.acquire(share{}, formMemory, maxText-100_000, 0))
-	s.do("POST", "/objects/a", most, multiPart).wantError(t, 429, "busy")
+	s.do("POST", "/objects/a", largestForm, multiPart).wantError(t, 429, "busy")
 }
 
 // TestUploadNotRead: nothing is read of a file that no call could take, and no more of one

@@ -23,7 +23,7 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	if err := x.tarBody(); err != nil {
 		return nil, err
 	}
-	if err := x.unconditional("If-Match"); err != nil {
+	if err := x.refuseConditions("If-Match"); err != nil {
 		return nil, err
 	}
 	f := model.FolderChange{Object: object, Folder: p["prefix"], RequestID: x.id}

@@ -94,10 +94,10 @@ func toJobRun(r *scheduler.JobRun) apitypes.JobRun {
 	}
 }
 
-// steerJobs serves POST /api/objects/{id}/jobs.
-func (x *exchange) steerJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobResult, error) {
+// manageJobs serves POST /api/objects/{id}/jobs.
+func (x *exchange) manageJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobResult, error) {
 	var sent apitypes.JobRequest
-	if err := x.order("job", &sent); err != nil {
+	if err := x.readJSON("job", &sent); err != nil {
 		return nil, err
 	}
 	order := scheduler.JobOrder{Object: object, Action: scheduler.JobAction(sent.Action), Name: sent.Name, RequestID: x.id}

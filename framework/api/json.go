@@ -16,8 +16,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// noOthers refuses an object with fields that the struct lacks, where something else than what was meant would happen. Errors: errs.Invalid.
-func noOthers(body []byte, to any) error {
+// checkKnownFields refuses an object with fields that the struct lacks, where something else than what was meant would happen. Errors: errs.Invalid.
+func checkKnownFields(body []byte, to any) error {
 	d := json.NewDecoder(bytes.NewReader(trimBOM(body)))
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {

@@ -69,10 +69,10 @@ func logsQuery(object id.Object, p args, params string) (q storage.LogsQuery, er
 	if q.Limit, err = limit(p, logsPage); err != nil {
 		return q, err
 	}
-	if q.Since, err = moment(p, "since"); err != nil {
+	if q.Since, err = timeParam(p, "since"); err != nil {
 		return q, err
 	}
-	q.Until, err = moment(p, "until")
+	q.Until, err = timeParam(p, "until")
 	return q, err
 }
 
@@ -111,9 +111,9 @@ func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
 	return fields, nil
 }
 
-// moment reads a point in time from 1970 on: RFC 3339, or seconds since then. It is
+// timeParam reads a point in time from 1970 on: RFC 3339, or seconds since then. It is
 // zero where the parameter is absent.
-func moment(p args, name string) (time.Time, error) {
+func timeParam(p args, name string) (time.Time, error) {
 	s, ok := p[name]
 	if !ok {
 		return time.Time{}, nil

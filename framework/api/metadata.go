@@ -79,7 +79,7 @@ func (x *exchange) test(ctx context.Context, object id.Object, _ args) (*apitype
 		report, err := x.Sources.Test(ctx, object)
 		return toTestReport(&report), err
 	}
-	p, err := x.sentSource(object)
+	p, err := x.readSource(object)
 	if err != nil {
 		return nil, err
 	}

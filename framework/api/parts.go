@@ -64,9 +64,9 @@ func (a *shared) replayCall(ctx context.Context, c *model.Call) (model.Result, e
 // objectDetails is what a listing shows about an object in addition to its source.
 type objectDetails struct {
 	sources.Details
-	Home    id.Station
-	Queued  int  // waiting calls
-	Answers bool // the home reported Queued
+	Home      id.Station
+	Queued    int  // waiting calls
+	Reachable bool // the home reported Queued
 }
 
 // details returns the details of the listed objects, in the same order.
@@ -84,7 +84,7 @@ func (a *shared) details(ctx context.Context, list []model.Source) ([]objectDeta
 	all := make([]objectDetails, len(list))
 	for i, object := range ids {
 		all[i] = objectDetails{Details: declared[i], Home: a.Cluster.Home(object)}
-		all[i].Queued, all[i].Answers = queues[object]
+		all[i].Queued, all[i].Reachable = queues[object]
 	}
 	return all, err
 }

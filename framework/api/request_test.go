@@ -156,9 +156,9 @@ func chunk(s string) string { return strconv.FormatInt(int64(len(s)), 16) + "\r\
 
 // TestMaxBody: the setting is the bound, of forms too, and stands in the error.
 func TestMaxBody(t *testing.T) {
-	const most = 70_000
+	const maxSize = 70_000
 	s := open(t, "a.lua", "function POST(_, call) return tostring(#call.body) end")
-	small := s.at(Serving{MaxBody: most})
+	small := s.at(Serving{MaxBody: maxSize})
 	const head, tail = "--b\r\nContent-Disposition: form-data; name=a\r\n\r\n", "\r\n--b--\r\n"
 	for _, c := range []struct {
 		headers []string
@@ -168,10 +168,10 @@ func TestMaxBody(t *testing.T) {
 		{[]string{"Transfer-Encoding: chunked"}, chunked},
 		{[]string{"Content-Type: multipart/form-data; boundary=b"}, func(n int) string { return head + strings.Repeat("x", n-len(head)-len(tail)) + tail }},
 	} {
-		if got := small.do("POST", "/objects/a", c.body(most), c.headers...); got.StatusCode != 200 || c.headers == nil && got.body != "70000" {
+		if got := small.do("POST", "/objects/a", c.body(maxSize), c.headers...); got.StatusCode != 200 || c.headers == nil && got.body != "70000" {
 			t.Errorf("%q: %d %s", c.headers, got.StatusCode, got.body)
 		}
-		got := small.do("POST", "/objects/a", c.body(most+1), c.headers...)
+		got := small.do("POST", "/objects/a", c.body(maxSize+1), c.headers...)
 		got.wantError(t, 413, "too_large")
 		if !strings.Contains(got.body, "larger than 70000 bytes") {
 			t.Errorf("%q: %s", c.headers, got.body)

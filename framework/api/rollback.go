@@ -12,7 +12,7 @@ import (
 // rollback serves POST /api/objects/{id}/rollback.
 func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (*apitypes.RolledBack, error) {
 	var request apitypes.RollbackRequest
-	if err := x.order("rollback", &request); err != nil {
+	if err := x.readJSON("rollback", &request); err != nil {
 		return nil, err
 	}
 	return x.rollbackTo(ctx, object, request)
@@ -20,7 +20,7 @@ func (x *exchange) rollback(ctx context.Context, object id.Object, _ args) (*api
 
 // rollbackTo saves the source of an earlier version as a new version.
 func (x *exchange) rollbackTo(ctx context.Context, object id.Object, request apitypes.RollbackRequest) (*apitypes.RolledBack, error) {
-	if err := x.unconditional("If-None-Match"); err != nil {
+	if err := x.refuseConditions("If-None-Match"); err != nil {
 		return nil, err
 	}
 	version, err := versionNumber(request.VersionID.String())

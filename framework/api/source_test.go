@@ -53,7 +53,7 @@ func TestPutSource(t *testing.T) {
 
 // TestSourceNotUTF8: a source that JSON would change is not sent.
 func TestSourceNotUTF8(t *testing.T) {
-	if err := carried("a", 1, []byte("-- caf\xe9")); !errs.Is(err, errs.Conflict) || errs.From(err).CodeOf() != "invalid_encoding" {
+	if err := checkUTF8("a", 1, []byte("-- caf\xe9")); !errs.Is(err, errs.Conflict) || errs.From(err).CodeOf() != "invalid_encoding" {
 		t.Errorf("got %v", err)
 	}
 	s := withSource(t)

@@ -10,17 +10,17 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// figuresPage is how many objects are listed, unless a client asks for another number.
-const figuresPage = 100
+// statsPage is how many objects are listed, unless a client asks for another number.
+const statsPage = 100
 
-// figures serves GET /api/stats.
-func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
+// stats serves GET /api/stats.
+func (x *exchange) stats(ctx context.Context, _ id.Object, p args) (*apitypes.StatsResponse, error) {
 	q := stats.Query{Sort: cmp.Or(stats.Order(p["sort"]), stats.ByErrors)}
 	var err error
-	if q.Limit, err = limit(p, figuresPage); err != nil {
+	if q.Limit, err = limit(p, statsPage); err != nil {
 		return nil, err
 	}
-	if q.Since, err = moment(p, "since"); err != nil {
+	if q.Since, err = timeParam(p, "since"); err != nil {
 		return nil, err
 	}
 	if object, ok := p["object"]; ok {
@@ -28,7 +28,7 @@ func (x *exchange) figures(ctx context.Context, _ id.Object, p args) (*apitypes.
 			return nil, err
 		}
 	}
-	sizes, err := wants(p, "sizes")
+	sizes, err := boolParam(p, "sizes")
 	if err != nil {
 		return nil, err
 	}

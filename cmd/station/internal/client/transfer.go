@@ -155,9 +155,9 @@ func (c *call) get(path, media, name, to string) (written string, err error) {
 	if err != nil {
 		return "", err
 	}
-	defer resp.Body.Close()                                      //nolint:errcheck // it was only read
-	if media != "" && resp.Header.Get("Content-Type") != media { // where visitors are served, a script has answered
-		return "", cli.Exit(cli.Unreachable, fmt.Errorf("%s does not answer like a station of yours: is it an address for visitors?", c.at))
+	defer resp.Body.Close() //nolint:errcheck // it was only read
+	if media != "" && resp.Header.Get("Content-Type") != media {
+		return "", c.noStation("the response has the type %q instead of %s", resp.Header.Get("Content-Type"), media)
 	}
 	got := cli.NewProgress(c.ErrOrStderr(), name, max(resp.ContentLength, 0))
 	defer got.Clear()

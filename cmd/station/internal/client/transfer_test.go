@@ -1,12 +1,17 @@
 package client
 
 import (
+	"bytes"
 	"errors"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
 // What appears while a file is written is kept, or is replaced with --force; the
@@ -49,5 +54,22 @@ func wantFiles(t *testing.T, name, dir string, want map[string]string) {
 		if got, err := os.ReadFile(filepath.Join(dir, file)); err != nil || string(got) != text {
 			t.Errorf("%s: %s has %q, %v; want %q", name, file, got, err, text)
 		}
+	}
+}
+
+// TestExportChecksContentType checks that another server's response is not saved as an export.
+func TestExportChecksContentType(t *testing.T) {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		_, _ = io.WriteString(w, "<html>") // the command reports a failed response
+	}))
+	t.Cleanup(srv.Close)
+	file := filepath.Join(t.TempDir(), "x.tar")
+	var stdout, stderr bytes.Buffer
+	code := execute(t, []string{"export", "x", file, "--url", srv.URL}, &stdout, &stderr)
+	if code != cli.Unreachable || !strings.Contains(stderr.String(), "instead of application/x-tar") {
+		t.Errorf("exit code %d: %s", code, &stderr)
+	}
+	if _, err := os.Stat(file); err == nil {
+		t.Error("the response was saved")
 	}
 }
