@@ -138,7 +138,7 @@ func TestEditedContent(t *testing.T) {
 	f.write("files/a/f", []byte("repaired!!"))
 	line := f.read("files/a/index.tsv")
 	line = bytes.Replace(line, []byte(storage.Hash([]byte("content"))), []byte(storage.Hash([]byte("repaired!!"))), 1)
-	line = bytes.Replace(line, []byte("\t7\t"), []byte("\t8\t"), 1)
+	line = bytes.Replace(line, []byte("\t7\t"), []byte("\t10\t"), 1)
 	line = append(line[:bytes.LastIndexByte(line, '\t')], '\n')
 	f.write("files/a/index.tsv", line)
 	s = f.open()
