@@ -80,7 +80,7 @@ func TestPanicIsLogged(t *testing.T) {
 	until(t, "another process serves", func() bool { return sup.Status().Restarts == 1 && s.Up() })
 	for _, want := range []string{
 		`level=ERROR msg="panic: on purpose" plugin=told`, `level=ERROR msg="\tin two lines" plugin=told`,
-		`level=ERROR msg="goroutine `, `told_test.go:`,
+		`level=ERROR msg="goroutine `, `fakeplugin_test.go:`,
 	} {
 		until(t, want, func() bool { return len(log.lines(want)) > 0 })
 	}

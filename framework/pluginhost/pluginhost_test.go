@@ -272,7 +272,7 @@ func TestPanicInAHandlerIsAnError(t *testing.T) {
 	}
 	for _, method := range []string{"storage.Commit", "/Load"} {
 		until(t, "the stack of "+method, func() bool {
-			return slices.ContainsFunc(log.lines("told_test.go:"), func(line string) bool { return strings.Contains(line, method) })
+			return slices.ContainsFunc(log.lines("fakeplugin_test.go:"), func(line string) bool { return strings.Contains(line, method) })
 		})
 	}
 	if st := sup.Status(); st.Restarts != 0 || !s.Up() {

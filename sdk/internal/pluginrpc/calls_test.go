@@ -245,7 +245,7 @@ func TestSlowHandlers(t *testing.T) {
 func TestMessageLimit(t *testing.T) {
 	const limit = 1 << 20
 	large := strings.Repeat("x", limit+1)
-	w := serve(t, &wire{maxCalls: limit}, func(_ context.Context, s string) (string, error) {
+	w := serve(t, &wire{limit: limit}, func(_ context.Context, s string) (string, error) {
 		if s == "large" {
 			return large, nil
 		}

@@ -16,14 +16,14 @@ import (
 
 var jobCommands = []command{
 	{"ls", "output", listJobs},
-	{"run", "", steerJob},
-	{"retry", "", steerJob},
-	{"cancel", "", steerJob},
-	{"resume", "", steerJob},
+	{"run", "", manageJob},
+	{"retry", "", manageJob},
+	{"cancel", "", manageJob},
+	{"resume", "", manageJob},
 }
 
-// steerJob does what the command is called.
-func steerJob(c *call) error {
+// manageJob runs, retries, cancels or resumes a job, depending on the command name.
+func manageJob(c *call) error {
 	var done apitypes.JobResult
 	order := apitypes.JobRequest{Action: c.Name(), Name: c.arg(1)}
 	if err := c.do(request{method: http.MethodPost, path: c.object + "/jobs", json: order}, &done); err != nil {
