@@ -39,7 +39,12 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 	if err := x.Cluster.AwaitHome(ctx, object); err != nil {
 		return nil, err
 	}
-	t := sources.DryRun{Call: model.Call{Object: object, RequestID: x.id}, Replay: w.Replay, Job: w.Job, Replies: make([]sources.Reply, len(w.Replies))}
+	t := sources.DryRun{
+		Call:    model.Call{Object: object, RequestID: x.id},
+		Replay:  w.Replay,
+		Job:     w.Job,
+		Replies: make([]sources.Reply, len(w.Replies)),
+	}
 	if t.Draft, err = draft(object, w.Draft); err != nil {
 		return nil, err
 	}

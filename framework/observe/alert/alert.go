@@ -58,6 +58,7 @@ func New(o Options) *Alerts {
 	text, err := os.ReadFile(o.File)
 	if err == nil {
 		err = json.Unmarshal(text, &a.memory)
+		a.memory.renameOldKinds()
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		o.Log.Warn("it is not known which alerts were sent before the station was stopped: they may come again", "error", err)

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -385,4 +387,16 @@ func TestAlertsOfClocksThatDiffer(t *testing.T) {
 		w.pass(time.Hour, "shop")
 		w.want(shopFails)
 	})
+}
+
+func TestStoredAlertsWithOldKinds(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "alerts.json")
+	stored := `{"troubles":{"mails shop":{"told":true},"copies s2":{"told":true},"errors mails":{"told":true}}}`
+	if err := os.WriteFile(file, []byte(stored), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	got := slices.Sorted(maps.Keys(New(Options{File: file}).memory.Problems))
+	if want := []string{"email shop", "errors mails", "replication s2"}; !slices.Equal(got, want) {
+		t.Errorf("got the problems %q, want %q", got, want)
+	}
 }

@@ -39,6 +39,18 @@ type message struct {
 
 func keyOf(r *health.Reason) string { return string(r.Kind) + " " + health.Subject(r) }
 
+// renameOldKinds updates the keys that were stored before two kinds of problem were renamed, so that their alerts are not sent again.
+func (m *Memory) renameOldKinds() {
+	renamed := map[string]health.ReasonKind{"mails": health.ReasonEmails, "copies": health.ReasonReplicas}
+	for key, p := range m.Problems {
+		old, subject, _ := strings.Cut(key, " ")
+		if kind, ok := renamed[old]; ok {
+			delete(m.Problems, key)
+			m.Problems[string(kind)+" "+subject] = p
+		}
+	}
+}
+
 // evaluate gives what is known at a time when all is like that, and what people should hear, if anything.
 func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *message) {
 	next = Memory{Judged: now, Alarmed: m.Alarmed, Problems: map[string]problem{}}

@@ -45,7 +45,8 @@ func printCalls(c *call) error {
 			fmt.Sprint(call.Status), fmt.Sprint(call.DurationMS), nonZero(call.SourceVersion), problem)
 	}
 	if len(list.Calls) == 0 && !c.is("errors") {
-		fmt.Fprintln(c.ErrOrStderr(), "No call is kept: none came since the station started or the object moved, or its script has object.recorded = false.")
+		fmt.Fprintln(c.ErrOrStderr(), "No calls were recorded since the station started or the object moved, "+
+			"or its script sets object.recorded = false.")
 	}
 	return r.Flush()
 }

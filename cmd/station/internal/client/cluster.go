@@ -31,7 +31,9 @@ var clusterCommands = []command{
 
 var memberCommands = []command{
 	{"members", "output", func(c *call) error {
-		return c.list("/api/cluster/stations", "stations", "id=station_id address=cluster_address active=is_active leader=is_master voter=is_voter version homes drained=is_drained syncing=is_syncing lag=lag_seconds")
+		const columns = "id=station_id address=cluster_address active=is_active leader=is_master voter=is_voter version homes " +
+			"drained=is_drained syncing=is_syncing lag=lag_seconds"
+		return c.list("/api/cluster/stations", "stations", columns)
 	}},
 	{"move", "", func(c *call) error {
 		return c.post(c.arg(0), "/api/cluster/move", apitypes.MoveRequest{ObjectID: id.Object(c.arg(0)), ToStation: id.Station(c.arg(1))})
@@ -71,7 +73,8 @@ var pluginCommands = []command{
 
 func foundCluster(c *call) error {
 	places := apitypes.InitRequest{ClusterListen: c.text("cluster-listen"), Advertise: c.text("advertise")}
-	if err := c.do(request{method: http.MethodPost, path: "/api/cluster/init", json: places}, new(apitypes.StationConfirmation)); err != nil {
+	r := request{method: http.MethodPost, path: "/api/cluster/init", json: places}
+	if err := c.do(r, new(apitypes.StationConfirmation)); err != nil {
 		return err
 	}
 	first, err := c.awaitMember()

@@ -69,7 +69,8 @@ func (c *call) follow(path string, filters []string, out *entries) error {
 // passing reports whether a stream that ended so can go on later.
 func passing(err error) bool {
 	if f, ok := errors.AsType[*failure](err); ok {
-		return f.body.Code == "stopping" || f.http == http.StatusServiceUnavailable || f.http == http.StatusTooManyRequests || f.http == http.StatusGatewayTimeout
+		return f.body.Code == "stopping" || f.http == http.StatusServiceUnavailable ||
+			f.http == http.StatusTooManyRequests || f.http == http.StatusGatewayTimeout
 	}
 	return cli.ExitCode(err) == cli.Unreachable
 }

@@ -64,7 +64,8 @@ func listJobs(c *call) error {
 	slices.SortStableFunc(all, func(a, b apitypes.JobSummary) int { return cmp.Compare(rank(a), rank(b)) })
 	r := cli.NewRows(c.Command, "id", "state", "next", "waiting", "retrying", "failed", "error")
 	for _, o := range all {
-		r.Add(string(o.ObjectID), o.State, o.NextRunAt.String(), fmt.Sprint(o.Waiting), fmt.Sprint(o.Retrying), fmt.Sprint(o.Failed), o.Error)
+		r.Add(string(o.ObjectID), o.State, o.NextRunAt.String(),
+			fmt.Sprint(o.Waiting), fmt.Sprint(o.Retrying), fmt.Sprint(o.Failed), o.Error)
 	}
 	return r.Flush()
 }

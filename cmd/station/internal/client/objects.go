@@ -76,7 +76,8 @@ func listObjects(c *call) error {
 		}
 	}
 	_, err = fmt.Fprintf(c.OutOrStdout(), "%s: %s; on the disk %s of %s are free\n",
-		cli.Counted(len(list.Objects), "object", "objects"), cli.Size(size), cli.Size(int64(list.Disk.Free)), cli.Size(int64(list.Disk.Total)))
+		cli.Counted(len(list.Objects), "object", "objects"), cli.Size(size),
+		cli.Size(int64(list.Disk.Free)), cli.Size(int64(list.Disk.Total)))
 	return err
 }
 
@@ -251,5 +252,6 @@ func (c *call) printSourceError() {
 	if t.Line > 0 {
 		at += ":" + strconv.Itoa(t.Line)
 	}
-	fmt.Fprintf(c.ErrOrStderr(), "station: version %d is live, and not what the file holds: %s\n", t.ServingVersion, cli.Visible(at+": "+t.Message, ""))
+	fmt.Fprintf(c.ErrOrStderr(), "station: version %d is live, and not what the file holds: %s\n",
+		t.ServingVersion, cli.Visible(at+": "+t.Message, ""))
 }

@@ -65,7 +65,8 @@ func (c *call) printStats() error {
 	if c.text("output") == cli.TSV {
 		notes = c.ErrOrStderr()
 	} else {
-		fmt.Fprintf(notes, "%s\n%s in %s", cli.Visible(now.Message, ""), cli.Counted(int(f.Total.Calls), "call", "calls"), cli.Counted(len(f.Total.CallsByMinute), "minute", "minutes"))
+		fmt.Fprintf(notes, "%s\n%s in %s", cli.Visible(now.Message, ""),
+			cli.Counted(int(f.Total.Calls), "call", "calls"), cli.Counted(len(f.Total.CallsByMinute), "minute", "minutes"))
 		if f.Total.Calls > 0 {
 			fmt.Fprintf(notes, ": %d failed, half took up to %v ms, 95 %% up to %v ms", f.Total.Errors, f.Total.MedianMS, f.Total.P95MS)
 		}
