@@ -84,7 +84,7 @@ function POST(request)
   state.set("last", { customer = "ann" })
   files.put("receipts/1.txt", "paid " .. state.get("order:count"), "text/plain")
   schedule.after(1000, "later", { n = 1 }, { name = "reminder" })
-  http.send{ url = "https://example.com/", json = {}, delay = 1000 }
+  if request.dry then http.send{ url = "https://example.com/", json = { n = 1 } } end
   log.info("ordered", { customer = "ann" })
 end
 function later() end
@@ -138,7 +138,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.on(open(t, "lib/util.lua", "return {1}")).check(200, "PUT "+shop+"/import", archive)
 		c.check(200, "DELETE /api/objects/copy", "")
 
-		c.check(200, "POST /api/try", `{"object_id": "shop", "method": "POST", "body": {"a": 1}}`)
+		c.check(200, "POST /api/try", `{"object_id": "shop", "method": "POST", "body": {"dry": true}}`)
 		c.check(200, "POST /api/try", `{"object_id": "shop", "path": "/fetch"}`)
 		c.check(200, "POST /api/try", `{"object_id": "shop", "path": "/fetch", "replies": [{"status": 201}]}`)
 		c.check(200, "POST /api/try", `{"object_id": "shop", "replay": "failed", "draft": {"code": "function POST() end"}}`)
