@@ -133,7 +133,7 @@ func TestAdmitFollowsTheScript(t *testing.T) {
 
 // TestAdmitCostsNothing: each call from outside comes through here.
 func TestAdmitCostsNothing(t *testing.T) {
-	b := newBench(t, "a.lua", withAccess(`"public"`, "one"))
+	b := newSerialBench(t, "a.lua", withAccess(`"public"`, "one"))
 	h := b.Manager
 	for _, caller := range []id.Caller{operator, {}} { // so often that what the station does besides does not count
 		if n := testing.AllocsPerRun(10_000, func() { b.must(h.Admit(t.Context(), caller, "a", "GET", "/")) }); n != 0 {

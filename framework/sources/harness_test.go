@@ -144,6 +144,12 @@ func init() { startPatience, lateTime = 100*time.Millisecond, 100*time.Milliseco
 func newBench(t *testing.T, files ...string) *bench {
 	t.Helper()
 	testenv.Parallel(t)
+	return newSerialBench(t, files...)
+}
+
+// newSerialBench is newBench for a test that must not run in parallel with others.
+func newSerialBench(t *testing.T, files ...string) *bench {
+	t.Helper()
 	b := &bench{t: t, dir: t.TempDir(), memory: storagetest.NewMemory(), log: &lockedLog{}, limits: quickLimits(), end: func() {}}
 	b.memory.OnCommit, b.memory.AfterCommit = hooked(&b.before), hooked(&b.after)
 	for i := 0; i < len(files); i += 2 {

@@ -172,8 +172,8 @@ func TestImportWhereSomethingIs(t *testing.T) {
 	for object, want := range map[id.Object]string{
 		"a":       `object_exists: There is an object "a" already, with the script a.lua. Delete it first (station rm a), or import under another id.`,
 		"removed": `object_exists: The object "removed" still has its data, although its script was removed. Delete it first (station rm removed), or import under another id.`,
-		"lib_m":   `module: "lib_m" is a module: change its file lib/m.lua.`,
-		"lib_new": `module: "lib_new" would be a module: make a file for it in the folder lib of the scripts.`,
+		"lib_m":   `module_conflict: "lib_m" is a module: change its file lib/m.lua.`,
+		"lib_new": `module_conflict: "lib_new" would be a module: make a file for it in the folder lib of the scripts.`,
 	} {
 		_, err := b.importFrom(t.Context(), object, untouched{t})
 		if e := errs.From(err); e.CodeOf()+": "+e.Text() != want {

@@ -60,7 +60,11 @@ func TestMetadata(t *testing.T) {
 func TestMetadataIsBounded(t *testing.T) {
 	b := newBench(t, "a.lua", `object = {}
 	for i = 1, 100 do object["f" .. i] = string.rep("x", 1000) end
-	function GET() for i = 1, 250 do state.set("k" .. #state.keys() .. "-" .. i, i) log.info("x") end return tostring(#state.keys()) end`)
+	function GET()
+	  local before = #state.keys()
+	  for i = 1, 250 do state.set("k" .. (before + i), i) log.info("x") end
+	  return tostring(#state.keys())
+	end`)
 	for n := 250; n <= 1250; n += 250 {
 		r, err := b.Kernel.Invoke(t.Context(), model.Call{Object: "a", Method: "GET", RequestID: "r"})
 		if err != nil || string(r.Body) != fmt.Sprint(n) {

@@ -39,14 +39,15 @@ func TestNotUTF8(t *testing.T) {
 func TestOldVersionNotUTF8(t *testing.T) {
 	b := newBench(t, "lib/m.lua", "return 1")
 	old := latin + "require 'm'\n" + returns("old")
-	b.must(b.put("a", old)) // past the door
+	_, err := b.Manager.save(t.Context(), Publication{Object: "a", Text: []byte(old)}, b.withTexts) // Publish would refuse it
+	b.must(err)
 	b.restart()
 	b.expect("a", "old")
 	b.save("lib/m.lua", "return 2")
 	b.until("it has the newer module", func() bool { return b.info("a").Head == 2 })
 	b.save("a.lua", returns("new"))
 	b.expect("a", "new")
-	_, err := b.rollback("a", 1)
+	_, err = b.rollback("a", 1)
 	b.must(err)
 	b.expect("a", "old")
 	if got := b.file("a.lua"); got != old {
