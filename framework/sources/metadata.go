@@ -92,13 +92,33 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 	if err := model.EachVersion(ctx, o.Store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
 		return Metadata{}, err
 	}
-	log, err := o.Store.Logs(ctx, storage.LogsQuery{Object: object, Limit: MaxCounted})
+	m.Entries, m.MoreEntries, err = o.countEntries(ctx, object)
 	if err != nil {
 		return Metadata{}, err
 	}
-	m.Entries, m.MoreEntries = uint64(len(log.Entries)), log.Next != ""
 	m.Keys, m.MoreKeys, err = o.keys(ctx, object)
 	return m, err
+}
+
+// logPages is the number of log pages that Metadata reads. Storage ends a page early on a busy machine.
+const logPages = 16
+
+// countEntries counts an object's log entries up to MaxCounted, and reports whether there are more.
+func (o *Manager) countEntries(ctx context.Context, object id.Object) (count uint64, more bool, err error) {
+	q := storage.LogsQuery{Object: object}
+	for range logPages {
+		q.Limit = MaxCounted - int(count)
+		page, err := o.Store.Logs(ctx, q)
+		if err != nil {
+			return 0, false, err
+		}
+		count += uint64(len(page.Entries))
+		q.Cursor = page.Next
+		if q.Cursor == "" || count == MaxCounted {
+			break
+		}
+	}
+	return count, q.Cursor != "", nil
 }
 
 // keyPages is the number of state pages that Metadata reads for key names. A page of large values has about 4 MiB.
