@@ -23,6 +23,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/plugin"
 	"github.com/dbbasic/station/sdk/storage"
+	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
 // TestOpenAPI: the document is valid OpenAPI 3.1, and has all operations of the table and all pages of objects.
@@ -93,12 +94,13 @@ function test_fails() error("broken") end`
 
 // TestResponsesMatchOpenAPI validates real requests and responses of every JSON operation against the document.
 func TestResponsesMatchOpenAPI(t *testing.T) {
+	coverage := checkJobRun(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, "shop.lua", shop, "shop/page.html", "<p>", "lib/util.lua", "return {}", "broken.lua", "function (")
 		s.plugins = plugins{{Spec: pluginhost.Spec{Kind: plugin.Storage, Name: "tsv"}, PID: 7, Since: time.Now()}}
 		api := s.Handler.(*listener)
 		api.Cluster = cannedCluster{api.Cluster}
-		c := newSchemaChecker(t, s)
+		c := coverage.on(s)
 
 		events := s.follow(t, "/api/changes?object=shop&logs=true")
 		c.checkEvent(events)
@@ -146,9 +148,8 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		c.check(200, "POST "+shop+"/calls", `{"replay": "failed", "force": true}`)
 		c.check(200, "GET "+shop+"/calls", "")
 		c.check(200, "GET "+shop+"/jobs", "")
-		c.check(200, "POST "+shop+"/jobs", `{"action": "run", "name": "reminder"}`)
-		c.check(200, "GET "+shop+"/jobs", "")
 		c.check(200, "GET /api/jobs", "")
+		c.check(200, "POST "+shop+"/jobs", `{"action": "cancel", "name": "reminder"}`)
 
 		c.check(200, "GET /api/stats?sizes=true", "")
 		c.check(200, "GET /api/plugins", "")
@@ -179,6 +180,23 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	})
 }
 
+// checkJobRun validates the responses that need a running scheduler, which a station in a synctest bubble does not have.
+func checkJobRun(t *testing.T) *schemaChecker {
+	s := &station{t: t, id: "here", dir: t.TempDir(), memory: storagetest.NewMemory(), background: true}
+	s.start("a.lua", `function POST() schedule.after(1000, "later", {}, { name = "reminder" }) end function later() end`)
+	t.Cleanup(func() { s.close() })
+	c := newSchemaChecker(t, s)
+	s.do("POST", "/objects/a", "").want(t, 204, "")
+	c.check(200, "POST /api/objects/a/jobs", `{"action": "run", "name": "reminder"}`)
+	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
+		if strings.Contains(s.do("GET", "/api/objects/a/jobs", "").body, `"recent_runs":[{`) {
+			break
+		}
+	}
+	c.check(200, "GET /api/objects/a/jobs", "")
+	return c
+}
+
 // The validator must reject what the schemas forbid, or TestResponsesMatchOpenAPI would prove nothing.
 func TestSchemasAreStrict(t *testing.T) {
 	c := newSchemaChecker(t, open(t))
@@ -201,7 +219,7 @@ func TestSchemasAreStrict(t *testing.T) {
 
 // schemaChecker validates the exchanges with a station against its OpenAPI document, and records what they cover.
 type schemaChecker struct {
-	t         *testing.T
+	t         testing.TB
 	station   *station
 	document  *openapi3.T
 	exercised map[string]bool           // patterns of the operations that succeeded
@@ -220,7 +238,7 @@ func newSchemaChecker(t *testing.T, s *station) *schemaChecker {
 
 // on returns a checker for another station that shares the coverage of c.
 func (c schemaChecker) on(s *station) *schemaChecker {
-	c.station = s
+	c.t, c.station = s.t, s
 	return &c
 }
 
