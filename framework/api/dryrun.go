@@ -70,7 +70,7 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 		err = inner.readCallBody(&t.Call)
 	}
 	if err != nil { // as the client of the real call would read it
-		return x.dryRunResult(ctx, &model.Tried{Call: t.Call, Err: err}), nil
+		return x.dryRunResult(ctx, &model.DryRunResult{Call: t.Call, Err: err}), nil
 	}
 	return x.runDryRun(ctx, t)
 }
@@ -218,37 +218,37 @@ func (x *exchange) runDryRun(ctx context.Context, t sources.DryRun) (*apitypes.D
 	return x.dryRunResult(ctx, run), nil
 }
 
-func (x *exchange) dryRunResult(ctx context.Context, run *model.Tried) *apitypes.DryRunResult {
+func (x *exchange) dryRunResult(ctx context.Context, run *model.DryRunResult) *apitypes.DryRunResult {
 	result := &apitypes.DryRunResult{
 		ObjectID:       run.Call.Object,
 		Version:        run.Version,
 		DurationMS:     milliseconds(run.Took, time.Microsecond),
-		PendingRequest: toOutgoingRequest(run.Asks),
-		Log: convertAll(run.Log, func(e *model.TriedEntry) apitypes.LogEntry {
+		PendingRequest: toOutgoingRequest(run.PendingRequest),
+		Log: convertAll(run.Log, func(e *model.DryRunEntry) apitypes.LogEntry {
 			entry := toLogEntry(&e.Entry)
 			entry.ObjectID = e.Object
 			return entry
 		}),
-		State: convertAll(run.State, func(k *model.TriedKey) apitypes.KeyDiff {
+		State: convertAll(run.State, func(k *model.KeyDiff) apitypes.KeyDiff {
 			return apitypes.KeyDiff{ObjectID: k.Object, Key: k.Key, Before: orNil(k.Before), After: orNil(k.After)}
 		}),
-		Files: convertAll(run.Files, func(f *model.TriedFile) apitypes.FileDiff {
+		Files: convertAll(run.Files, func(f *model.FileDiff) apitypes.FileDiff {
 			return apitypes.FileDiff{ObjectID: f.Object, Name: f.Name, Before: toFileContent(f.Before), After: toFileContent(f.After)}
 		}),
 		Jobs:    convertAll(run.Jobs, toJobDiff),
 		Omitted: run.Omitted,
 	}
-	if run.Asks == nil {
+	if run.PendingRequest == nil {
 		result.Response = new(x.renderResponse(ctx, &run.Call, run.Result, run.Err, run))
 	}
 	return result
 }
 
-func toJobDiff(j *model.TriedJob) apitypes.JobDiff {
+func toJobDiff(j *model.JobDiff) apitypes.JobDiff {
 	return apitypes.JobDiff{
 		ObjectID:  j.Object,
 		Name:      j.Name,
-		Action:    j.Does,
+		Action:    j.Action,
 		Due:       apitypes.Time(j.Due),
 		Cancelled: j.Cancelled,
 		Payload:   orNil(j.Payload),
@@ -264,7 +264,7 @@ func toFileContent(f *storage.File) *apitypes.FileContent {
 	return &apitypes.FileContent{Type: f.Type, Size: f.Size, Hash: f.Hash}
 }
 
-func toOutgoingRequest(s *model.Sending) *apitypes.OutgoingRequest {
+func toOutgoingRequest(s *model.OutgoingRequest) *apitypes.OutgoingRequest {
 	if s == nil {
 		return nil
 	}
@@ -278,7 +278,7 @@ func toOutgoingRequest(s *model.Sending) *apitypes.OutgoingRequest {
 // renderResponse returns the response that the client of a call would receive. trial supplies the files of a dry run, and is nil
 // for a live call.
 func (x *exchange) renderResponse(
-	ctx context.Context, c *model.Call, r model.Result, err error, dryRun *model.Tried,
+	ctx context.Context, c *model.Call, r model.Result, err error, dryRun *model.DryRunResult,
 ) apitypes.ObjectResponse {
 	inner := x.simulatedExchange(c.Object, requestOf(ctx, c), c.Caller)
 	defer inner.release()

@@ -37,7 +37,7 @@ func TestJobsOfAllObjects(t *testing.T) {
 			t.Fatal(page, err)
 		}
 		q.After = page[0].Object
-		got += fmt.Sprintf("%s %s %s; ", page[0].Object, page[0].State, page[0].Why)
+		got += fmt.Sprintf("%s %s %s; ", page[0].Object, page[0].State, page[0].Reason)
 		if !more {
 			break
 		}

@@ -36,11 +36,11 @@ func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.Job
 		Objects:        convertAll(list, toJobSummary),
 		Count:          len(list),
 		NextCursor:     string(next),
-		DisabledReason: x.Jobs.NoJobs(),
+		DisabledReason: x.Jobs.DisabledReason(),
 	}, err
 }
 
-func toJobSummary(s *scheduler.JobsOf) apitypes.JobSummary {
+func toJobSummary(s *scheduler.Summary) apitypes.JobSummary {
 	return apitypes.JobSummary{
 		ObjectID:  s.Object,
 		State:     string(s.State),
@@ -48,7 +48,7 @@ func toJobSummary(s *scheduler.JobsOf) apitypes.JobSummary {
 		Waiting:   s.Waiting,
 		Retrying:  s.Retried,
 		Failed:    s.Failed,
-		Error:     s.Why,
+		Error:     s.Reason,
 	}
 }
 
@@ -56,11 +56,11 @@ func toJobSummary(s *scheduler.JobsOf) apitypes.JobSummary {
 func (x *exchange) objectJobs(ctx context.Context, object id.Object, _ args) (*apitypes.JobList, error) {
 	l, err := x.Jobs.ObjectJobs(ctx, object)
 	return &apitypes.JobList{
-		JobSummary:     toJobSummary(&l.JobsOf),
-		DisabledReason: x.Jobs.NoJobs(),
+		JobSummary:     toJobSummary(&l.Summary),
+		DisabledReason: x.Jobs.DisabledReason(),
 		Jobs:           convertAll(l.Jobs, toJob),
 		JobsTruncated:  l.More,
-		RecentRuns:     convertAll(l.Ends, toJobRun),
+		RecentRuns:     convertAll(l.Ended, toJobRun),
 	}, err
 }
 
@@ -68,7 +68,7 @@ func toJob(j *scheduler.ListedJob) apitypes.Job {
 	return apitypes.Job{
 		Name:     j.Name,
 		State:    string(j.State),
-		Action:   j.Does,
+		Action:   j.Action,
 		Due:      apitypes.Time(j.Due),
 		Failures: j.Failed,
 		Error:    j.Error,
@@ -84,10 +84,10 @@ func toJobRun(r *scheduler.JobRun) apitypes.JobRun {
 	return apitypes.JobRun{
 		Name:       r.Name,
 		State:      state,
-		Action:     r.Does,
+		Action:     r.Action,
 		Due:        apitypes.Time(r.Due),
 		Attempt:    r.Attempt,
-		StartedAt:  apitypes.Time(r.Began),
+		StartedAt:  apitypes.Time(r.Started),
 		DurationMS: milliseconds(r.Took, time.Microsecond),
 		Error:      r.Error,
 		RequestID:  r.RequestID,

@@ -57,7 +57,7 @@ func (x *exchange) status(ctx context.Context, object id.Object, _ args) (*apity
 		Running:   s.Running,
 		Queued:    s.Queued,
 		Warm:      s.Warm,
-		Retries:   s.Twice,
+		Retries:   s.Retries,
 		Home:      home.Station,
 		HomeSince: apitypes.Time(home.Since),
 		Replicas:  convertAll(home.Replicas, toReplica),

@@ -19,9 +19,9 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
-// patient are limits under which a deadlock shows as a test that waits for
+// generousLimits are limits under which a deadlock shows as a test that waits for
 // long, and not as calls that time out early.
-func patient() kernel.Limits {
+func generousLimits() kernel.Limits {
 	l := kernel.DefaultLimits()
 	l.Time, l.MaxTime, l.VMs = 40*time.Second, 40*time.Second, 16
 	return l
@@ -43,7 +43,7 @@ func (m mirror) Forward(ctx context.Context, _ id.Station, c model.Call) (model.
 // A call of a waits for b, and one of b for another station, which calls a.
 func TestACircleAcrossStationsEnds(t *testing.T) {
 	m := mirror{elsewhere{}, &station{}, make(chan struct{}), make(chan struct{})}
-	*m.station = *newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Others: m, Limits: patient()})
+	*m.station = *newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Peers: m, Limits: generousLimits()})
 	m.put(t, "a", relay("b", "PUT"))
 	m.put(t, "b", relay("far", "GET")+" function PUT() end")
 	b := m.start("b", "GET")
@@ -64,7 +64,7 @@ func TestACircleAcrossStationsEnds(t *testing.T) {
 func TestObjectsThatWaitForEachOther(t *testing.T) {
 	for _, n := range []int{2, 3, 7} {
 		t.Run(fmt.Sprint(n), func(t *testing.T) {
-			s := newStation(t, patient(), nil)
+			s := newStation(t, generousLimits(), nil)
 			all := sync.WaitGroup{} // of the calls that have begun
 			all.Add(n)
 			results := make(chan error, n)
@@ -106,7 +106,7 @@ func TestObjectsThatWaitForEachOther(t *testing.T) {
 // A call that is queued before a nested call, and calls the one that waits
 // behind it, is refused when it does so.
 func TestWaitingBehindACallThatWaitsForOneself(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	hold, running := make(chan struct{}), make(chan struct{})
 	s.native("b", func(o model.Object, r model.Request) error {
 		switch r.Call.Method {
@@ -139,7 +139,7 @@ func TestWaitingBehindACallThatWaitsForOneself(t *testing.T) {
 // runs next may call it.
 func TestWaitingForStorageIsNoDeadlock(t *testing.T) {
 	g := newGate()
-	s := newStation(t, patient(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
+	s := newStation(t, generousLimits(), func(m *storagetest.Memory) { m.OnCommit = g.hook })
 	s.native("b", func(o model.Object, r model.Request) error {
 		if r.Call.Method == "PUT" {
 			return o.Set("x", []byte("1"))
@@ -210,7 +210,7 @@ function GET() return state.get("n", 0) end`
 func TestRandomCallsNeverDeadlock(t *testing.T) {
 	program := compile(t, follower)
 	rapid.Check(t, func(rt *rapid.T) {
-		limits := patient()
+		limits := generousLimits()
 		limits.VMs = rapid.IntRange(1, 3).Draw(rt, "vms")
 		s := newStation(t, limits, nil)
 		for i := range 4 {
@@ -272,7 +272,7 @@ func TestRandomCallsNeverDeadlock(t *testing.T) {
 // One call raises three counters; under load and with one slot none of the
 // increments is lost, and every answer was true.
 func TestThreeCountersUnderLoad(t *testing.T) {
-	limits := patient()
+	limits := generousLimits()
 	limits.VMs = 1
 	s := newStation(t, limits, nil)
 	for _, n := range []id.Object{"one", "two", "three"} {
@@ -313,7 +313,7 @@ func TestThreeCountersUnderLoad(t *testing.T) {
 
 // A nested call that cannot even be queued leaves nobody waiting.
 func TestNestedCallToAFullMailbox(t *testing.T) {
-	limits := patient()
+	limits := generousLimits()
 	limits.Waiting = 1
 	s := newStation(t, limits, nil)
 	hold, running := make(chan struct{}), make(chan struct{}, 1)

@@ -192,7 +192,7 @@ func TestDrop(t *testing.T) {
 	for range 4 {
 		writers.Go(func() {
 			for range 200 {
-				if err := s.Note(t.Context(), "c", storage.Info, "note", nil); err != nil {
+				if err := s.AppendLog(t.Context(), "c", storage.Info, "note", nil); err != nil {
 					t.Error(err)
 				}
 			}

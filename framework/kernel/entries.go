@@ -10,8 +10,8 @@ type entries struct {
 	last uint64 // number that was given out
 }
 
-// foreign is where numbers begin that no station has given out: somebody wrote them by hand.
-const foreign = 1 << 62
+// maxAssignedSequence is where numbers begin that no station has given out: somebody wrote them by hand.
+const maxAssignedSequence = 1 << 62
 
 // number gives the entries of a commit their ids. Those of other stations have theirs, and stand
 // first. An object that was imported may have entries with ids of this boot already; its next
@@ -25,7 +25,7 @@ func (e *entries) number(c *pending) {
 		return
 	}
 	e.boot = max(e.boot, c.live.boot)
-	if c.live.boot == e.boot && c.live.entries < foreign {
+	if c.live.boot == e.boot && c.live.entries < maxAssignedSequence {
 		e.last = max(e.last, c.live.entries)
 	}
 	for i := range own {

@@ -8,8 +8,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Worth is how many commits go to storage ahead of its answer.
-const Worth = worth
+// MinSecondBatch is how many commits go to storage ahead of its answer.
+const MinSecondBatch = minSecondBatch
 
 // What tests may see of a mailbox.
 
@@ -66,7 +66,7 @@ func (d *Dispatcher) Cool(name id.Object) {
 	o := d.ensure(name)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.resting() {
+	if o.idle() {
 		d.warm.drop(o)
 	}
 }
@@ -79,11 +79,11 @@ func (d *Dispatcher) Kept(name id.Object) int {
 	return sizeOf(&o.latest.commit)
 }
 
-// Keep has objects keep other deletions than they would.
-func (d *Dispatcher) Keep(most int, time hlc.Time) { d.gone = retention{most, time} }
+// SetRetention has objects keep other deletions than they would.
+func (d *Dispatcher) SetRetention(most int, time hlc.Time) { d.retention = retention{most, time} }
 
-// Gone is how many deletions a resting object keeps in memory.
-func (d *Dispatcher) Gone(name id.Object) int {
+// Tombstones is how many deletions a resting object keeps in memory.
+func (d *Dispatcher) Tombstones(name id.Object) int {
 	o := d.ensure(name)
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -92,14 +92,14 @@ func (d *Dispatcher) Gone(name id.Object) int {
 
 // Hold runs f as a task of an object's mailbox.
 func (d *Dispatcher) Hold(ctx context.Context, name id.Object, f func()) error {
-	return d.onSource(ctx, name, func(_ context.Context, o *object) (*pending, error) {
+	return d.runInternal(ctx, name, func(_ context.Context, o *object) (*pending, error) {
 		f()
 		return o.latest, nil
 	})
 }
 
-// Aside is the number of calls that others of their object have overtaken.
-func (d *Dispatcher) Aside(name id.Object) int {
+// Detached is the number of calls that others of their object have overtaken.
+func (d *Dispatcher) Detached(name id.Object) int {
 	o := d.ensure(name)
 	o.mu.Lock()
 	defer o.mu.Unlock()

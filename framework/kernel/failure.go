@@ -13,8 +13,8 @@ import (
 // How many failures of scripts the station's log tells in a second: those of one object do not hide
 // others. The logs of the objects have all of them.
 const (
-	maxFailures    = 100
-	maxFailuresFor = 10 // of one object
+	maxFailures       = 100
+	maxObjectFailures = 10 // of one object
 )
 
 // logFailure adds the entry that tells people why a call failed, where the
@@ -32,7 +32,7 @@ func (tx *transaction) logFailure(err error) {
 		level = storage.Warning
 		fields["status"] = e.HTTPStatus()
 	} else {
-		tx.tellFailure(e)
+		tx.reportFailure(e)
 	}
 	if e.Traceback != "" {
 		fields["traceback"] = e.Traceback
@@ -49,13 +49,13 @@ func (tx *transaction) logFailure(err error) {
 	}
 }
 
-// tellFailure shows in the station's log that a script failed, since its author may look nowhere else.
-func (tx *transaction) tellFailure(e *errs.Error) {
+// reportFailure shows in the station's log that a script failed, since its author may look nowhere else.
+func (tx *transaction) reportFailure(e *errs.Error) {
 	o := tx.o
-	if o.told == nil {
-		o.told = rate.NewLimiter(maxFailuresFor, maxFailuresFor)
+	if o.failureLogLimit == nil {
+		o.failureLogLimit = rate.NewLimiter(maxObjectFailures, maxObjectFailures)
 	}
-	if !o.told.Allow() || !o.d.told.Allow() {
+	if !o.failureLogLimit.Allow() || !o.d.failureLogLimit.Allow() {
 		return
 	}
 	args := []any{slog.Any("object", o.id), slog.String("request_id", tx.requestID), slog.String("code", e.CodeOf()), slog.String("error", e.Text())}

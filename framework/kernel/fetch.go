@@ -16,12 +16,12 @@ const maxFetches = 64
 func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response outgoing.Response, err error) {
 	began, sent := time.Now(), false
 	var seen *pending
-	if tx.aside != nil {
-		seen = tx.aside.seen
+	if tx.detached != nil {
+		seen = tx.detached.seen
 	} else {
 		seen = tx.o.latest // only the call in the mailbox may read this
 	}
-	tx.locked = tx.locked || tx.reached // after a nested change, the lock lets reads continue during any request
+	tx.locked = tx.locked || tx.cannotRetry // after a nested change, the lock lets reads continue during any request
 	job, locks := tx.task.call.Job, tx.wantsLock()
 	late := tx.wait(func() {
 		if job != nil && !locks { // the next job could not start anyway
@@ -32,10 +32,10 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 			return
 		}
 		response, sent = tx.o.send(ctx, r)
-		err = tx.o.d.trial.over()
+		err = tx.o.d.dryRun.errPendingRequest()
 	})
 	if sent && r.SideEffects {
-		tx.reached, tx.external = true, true
+		tx.cannotRetry, tx.external = true, true
 	}
 	tx.task.excludeWait(began)
 	return response, errors.Join(late, err)
@@ -44,7 +44,7 @@ func (tx *transaction) Fetch(ctx context.Context, r *outgoing.Request) (response
 // excludeWait extends the call's deadline by the time since began, unless the caller has set the deadline.
 func (t *task) excludeWait(began time.Time) {
 	if t.call.Deadline.IsZero() {
-		t.due = t.due.Add(time.Since(began))
+		t.deadline = t.deadline.Add(time.Since(began))
 	}
 }
 

@@ -45,7 +45,7 @@ end`
 // rerun, and gets the first response.
 func TestIdempotentFetchBlocksNoWriter(t *testing.T) {
 	p := newPartner()
-	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	slow := s.start("c", "POST")
 	_ = await(t, p.asked)
@@ -64,7 +64,7 @@ func TestIdempotentFetchBlocksNoWriter(t *testing.T) {
 
 // TestManyFetch: more calls wait for answers than scripts may run at the same time.
 func TestManyFetch(t *testing.T) {
-	p, limits := newPartner(), patient()
+	p, limits := newPartner(), generousLimits()
 	limits.VMs = 2
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: limits, Outgoing: p})
 	s.put(t, "c", fetching)
@@ -89,7 +89,7 @@ func TestManyFetch(t *testing.T) {
 // TestFetchOfOthers: however many calls of an object wait for a slow partner, they leave room for the requests of others.
 func TestFetchOfOthers(t *testing.T) {
 	p := newPartner()
-	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	s.put(t, "other", strings.Replace(fetching, `"x"`, `"y"`, 1))
 	const most = 64
@@ -120,7 +120,7 @@ func TestFetchOfOthers(t *testing.T) {
 // A call that has changed another object cannot be rerun, so it holds the write lock during any request.
 func TestFetchAfterACall(t *testing.T) {
 	p := newPartner()
-	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	s.put(t, "other", fetching)
 	slow := s.start("c", "POST", how("call"))
@@ -144,7 +144,7 @@ func TestFetchTellsWhatIsStored(t *testing.T) {
 	p, g := newPartner(), newGate()
 	m := storagetest.NewMemory()
 	m.OnCommit = g.hook
-	s := newStationWith(t, m, kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+	s := newStationWith(t, m, kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	put := s.start("c", "PUT")
 	_ = await(t, g.entered)

@@ -175,23 +175,23 @@ func (s *station) logs(t *testing.T, name id.Object) []storage.Entry {
 	return p.Entries
 }
 
-// gate is a hook that holds batches until it is opened.
-type gate struct {
+// serviceState is a hook that holds batches until it is opened.
+type serviceState struct {
 	entered chan []storage.Commit // each batch, as it arrives
 	verdict chan error            // what becomes of it
 }
 
-func newGate() *gate {
-	return &gate{entered: make(chan []storage.Commit, 100), verdict: make(chan error, 100)}
+func newGate() *serviceState {
+	return &serviceState{entered: make(chan []storage.Commit, 100), verdict: make(chan error, 100)}
 }
 
-func (g *gate) hook(_ context.Context, c []storage.Commit) error {
+func (g *serviceState) hook(_ context.Context, c []storage.Commit) error {
 	g.entered <- append([]storage.Commit(nil), c...)
 	return <-g.verdict
 }
 
 // hold has a call of an object run until the gate opens: it reads its log, of which an entry is on its way.
-func (s *station) hold(t *testing.T, g *gate, object id.Object) <-chan outcome {
+func (s *station) hold(t *testing.T, g *serviceState, object id.Object) <-chan outcome {
 	t.Helper()
 	s.put(t, object, `
 function POST() log.info("on its way") end

@@ -232,7 +232,7 @@ func spinners(t *testing.T, spin time.Duration) (late string) {
 func TestLong(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
 	var told atomic.Int64
-	s.Long = func() { told.Add(1) }
+	s.OnSlowScript = func() { told.Add(1) }
 	s.put(t, "c", counter)
 	if s.mustCount(t, "c", "GET"); told.Load() > 0 {
 		t.Error("a call of some microseconds runs for long")
@@ -248,7 +248,7 @@ func TestLong(t *testing.T) {
 
 // Calls that hold much memory do not all wait for hashes at once: the station would run out of it.
 func TestFewLargeCallsWaitAtOnce(t *testing.T) {
-	limits := patient()
+	limits := generousLimits()
 	limits.VMs = 1
 	s := newStation(t, limits, nil)
 	p := s.pause(t, "c", `

@@ -36,7 +36,7 @@ func newLive(stored storage.Object) *live {
 	for _, c := range stored.State {
 		l.state.high = max(l.state.high, c.Stamp.Time)
 		if c.Deleted {
-			l.state.gone[c.Key] = c.Stamp
+			l.state.tombstones[c.Key] = c.Stamp
 			continue
 		}
 		i := item{c.Value, c.Stamp}
@@ -94,7 +94,7 @@ func (l *live) build(station id.Station, at hlc.Time, epoch uint64, tx *transact
 	}
 	c.Files = l.fileChanges(tx, stamp)
 	c.Position = l.position(&c, epoch)
-	if tx.ends {
+	if tx.deletesObject {
 		c.Incarnation, c.Position = c.Incarnation+1, lineage.NoData
 		c.Due = 0
 	}

@@ -101,7 +101,7 @@ func TestGroups(t *testing.T) {
 // not touch the new one, on which other commits may be on their way.
 func TestLateFailureSparesTheNewState(t *testing.T) {
 	old, present := &live{}, &live{}
-	o := &object{live: present, queue: []*task{{}, {}}, d: &Dispatcher{warm: &warmth{}}}
+	o := &object{live: present, queue: []*task{{}, {}}, d: &Dispatcher{warm: &warmCache{}}}
 	o.fail(old)
 	if o.next(); o.live != present {
 		t.Error("the failure of an old state dropped the new one")
@@ -117,14 +117,14 @@ func TestForgetIsRare(t *testing.T) {
 	l, at, n := newLive(storage.Object{}), hlc.Time(1<<40), 0
 	for range 10_000 {
 		at += 20 << 16 // ms
-		c := storage.Commit{Stamp: hlc.Stamp{Time: at, Station: "s"}, Forget: l.forget(at, retention{0, goneTime})}
+		c := storage.Commit{Stamp: hlc.Stamp{Time: at, Station: "s"}, Forget: l.forget(at, retention{0, tombstoneTime})}
 		c.State = []storage.StateChange{{Key: c.Stamp.String(), Deleted: true, Stamp: c.Stamp}}
 		if l.applied(&c); c.Forget > 0 {
 			n++
 		}
 	}
-	if n < 2 || n > 4 || len(l.state.gone) > 6000 {
-		t.Errorf("in 200 seconds it forgot %d times, and has %d deletions of 3,000 a minute", n, len(l.state.gone))
+	if n < 2 || n > 4 || len(l.state.tombstones) > 6000 {
+		t.Errorf("in 200 seconds it forgot %d times, and has %d deletions of 3,000 a minute", n, len(l.state.tombstones))
 	}
 }
 

@@ -11,12 +11,12 @@ import (
 
 // Load is what a Dispatcher has to do at one moment.
 type Load struct {
-	Waiting  int // calls in mailboxes
-	Longest  int // of them, in the fullest mailbox
-	Running  int // scripts
-	VMs      int // warm, or running
-	Unstored int // bytes of commits that storage has not answered for
-	Warm     int // bytes of warm objects, see Limits.Warm
+	Waiting      int // calls in mailboxes
+	Longest      int // of them, in the fullest mailbox
+	Running      int // scripts
+	VMs          int // warm, or running
+	PendingBytes int // bytes of commits that storage has not answered for
+	Warm         int // bytes of warm objects, see Limits.Warm
 }
 
 func (d *Dispatcher) mailboxes() []*object {
@@ -36,7 +36,7 @@ func (d *Dispatcher) Load() Load {
 		l.Longest = max(l.Longest, n)
 	}
 	d.pipe.mu.Lock()
-	l.Unstored = d.pipe.bytes
+	l.PendingBytes = d.pipe.bytes
 	d.pipe.mu.Unlock()
 	d.warm.mu.Lock()
 	l.Warm = d.warm.bytes
@@ -66,11 +66,11 @@ func (o *object) backlog() Backlog {
 	defer o.mu.Unlock()
 	b := Backlog{Object: o.id}
 	for _, t := range o.queue {
-		if t.call == nil || o.gate != opened {
+		if t.call == nil || o.state != stateOpen {
 			continue
 		}
-		if b.Calls == 0 || t.came.Before(b.Oldest) {
-			b.Oldest = t.came
+		if b.Calls == 0 || t.queuedAt.Before(b.Oldest) {
+			b.Oldest = t.queuedAt
 		}
 		b.Calls++
 	}
@@ -86,5 +86,5 @@ func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	// Nobody works for an object that is not busy, so its state may be looked at.
-	return model.Status{Running: o.busy || o.waiting+o.running > 0, Queued: len(o.queue), Warm: o.busy || o.live != nil, Twice: int(o.repeated.Load())}, nil
+	return model.Status{Running: o.busy || o.waiting+o.running > 0, Queued: len(o.queue), Warm: o.busy || o.live != nil, Retries: int(o.retries.Load())}, nil
 }

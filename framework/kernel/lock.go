@@ -20,7 +20,7 @@ func (tx *transaction) LockForWrite() error {
 		return err
 	}
 	tx.task.excludeWait(began)
-	if !tx.o.d.Options.Store.Up() {
+	if !tx.o.d.Store.Up() {
 		return storageDown() // fail now, while the client can still safely retry
 	}
 	tx.locked = true
@@ -33,17 +33,17 @@ func (tx *transaction) beginWrite() error {
 	if err := tx.detachIfLocked(); err != nil {
 		return err
 	}
-	return tx.turn(true)
+	return tx.ensureAttached(true)
 }
 
 // detachIfLocked detaches a call that is about to write while another call holds the write lock, so that it waits in
-// takeTurn.
+// reattach.
 func (tx *transaction) detachIfLocked() error {
 	o := tx.o
 	o.mu.Lock()
 	locked := o.lock != nil
 	o.mu.Unlock()
-	if tx.aside != nil || !locked {
+	if tx.detached != nil || !locked {
 		return nil
 	}
 	return tx.detach(detachment{waits: true, must: true})
@@ -63,7 +63,7 @@ func (tx *transaction) writes() bool {
 
 // wantsLock reports whether the call takes the write lock when it detaches: it must not be rerun, or has been already.
 func (tx *transaction) wantsLock() bool {
-	return tx.locked || tx.task.runs > 0 && tx.task.writer
+	return tx.locked || tx.task.retries > 0 && tx.task.writer
 }
 
 // blocks reports whether the write lock keeps a task in the queue. Jobs always write. Other calls start, and wait only
@@ -80,10 +80,10 @@ func (o *object) firstRunnable() int {
 // awaitUnlocked waits until no call holds the write lock of an object.
 func (d *Dispatcher) awaitUnlocked(ctx context.Context, name id.Object) error {
 	return d.onMailbox(ctx, name, task{
-		rank:      own,
-		looks:     true,
-		exclusive: true,
-		work:      func(context.Context, *object) (*pending, error) { return nil, nil },
+		rank:       rankInternal,
+		memoryOnly: true,
+		exclusive:  true,
+		work:       func(context.Context, *object) (*pending, error) { return nil, nil },
 	})
 }
 
@@ -92,7 +92,7 @@ func outcomeUnknown(cause error) error {
 	if errs.Is(cause, errs.Unknown) {
 		return cause
 	}
-	return errs.Wrap(errs.Unknown, "dispatch", cause,
+	return errs.Wrap(errs.Unknown, "kernel", cause,
 		"The call sent a request or changed another object, and then could not finish. Its own changes were not saved. "+
 			"Check what took effect before you retry.")
 }

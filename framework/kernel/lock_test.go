@@ -236,7 +236,7 @@ func TestOutcomeIsUnknownAfterTheRequest(t *testing.T) {
 		"storage fails":   func(_ *testing.T, s *station) { s.disk.OnCommit = refuse(errs.Internal) },
 		"the state is reloaded": func(t *testing.T, s *station) {
 			s.disk.OnCommit = refuse(errs.Unavailable)
-			wantKind(t, s.Note(t.Context(), "shop", storage.Info, "a note", nil), errs.Unavailable)
+			wantKind(t, s.AppendLog(t.Context(), "shop", storage.Info, "a note", nil), errs.Unavailable)
 			s.disk.OnCommit = nil
 		},
 	}

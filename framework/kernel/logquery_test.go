@@ -170,7 +170,7 @@ func TestLogQueryDoesNotWaitForAStuckStore(t *testing.T) {
 	limits := kernel.DefaultLimits()
 	limits.Time = 100 * time.Millisecond
 	s := newStation(t, limits, nil)
-	s.Options.Store = slowLog{s.disk}
+	s.Store = slowLog{s.disk}
 	s.put(t, "diary", diary)
 	_, err := s.call("diary", "GET")
 	wantKind(t, err, errs.Timeout)

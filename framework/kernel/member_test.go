@@ -46,8 +46,8 @@ func newMember(t *testing.T, disk *storagetest.Memory, name id.Station) *member 
 	m := &member{begin: func(context.Context, id.Object) error { return errors.New("nobody begins") }}
 	m.station = newStationWith(t, disk, kernel.Options{
 		Station: name, Limits: kernel.DefaultLimits(),
-		Begin: func(ctx context.Context, object id.Object) error { return m.begin(ctx, object) },
-		Committed: func(c []storage.Commit) {
+		StartEpoch: func(ctx context.Context, object id.Object) error { return m.begin(ctx, object) },
+		Replicate: func(c []storage.Commit) {
 			m.mu.Lock()
 			defer m.mu.Unlock()
 			m.sent = append(m.sent, c...)
@@ -143,18 +143,18 @@ func (m *member) pull(t fataler, object id.Object, from *member, most int, meanw
 		if err != nil {
 			t.Fatalf("Part: %v", err)
 		}
-		if p.Large && at.Position > 0 || at.Misses(p.Forgotten) {
+		if p.More && at.Position > 0 || at.Misses(p.Forgotten) {
 			reset = true
 			continue
 		}
 		c := storage.Commit{State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from.Station}}
-		if !p.Large {
+		if !p.More {
 			c.Position, c.Runs, c.Forget, c.Files = uint64(p.To.Position), p.To.Sessions, p.Forgotten, m.fetch(t, object, from, p.Files)
 		}
-		if err := m.Store(ctx, object, at.CommitID(), c); err != nil {
+		if err := m.ApplyCommit(ctx, object, at.CommitID(), c); err != nil {
 			t.Fatalf("Store: %v", err)
 		}
-		if !p.Large {
+		if !p.More {
 			return
 		}
 		at = p.To
@@ -220,7 +220,7 @@ func TestBegin(t *testing.T) {
 			t.Errorf("the commit at %v is %+v", last, c)
 		}
 	}
-	if err := m.Store(t.Context(), "c", lineage.CommitID{Position: last}, storage.Commit{}); !errs.Is(err, errs.Conflict) {
+	if err := m.ApplyCommit(t.Context(), "c", lineage.CommitID{Position: last}, storage.Commit{}); !errs.Is(err, errs.Conflict) {
 		t.Errorf("an open object takes another station's commit: %v", err)
 	}
 	if err := m.Reset(t.Context(), "c"); !errs.Is(err, errs.Conflict) {
@@ -318,7 +318,7 @@ func TestStore(t *testing.T) {
 	}
 	sent := home.commits()
 	store := func(before uint64, c storage.Commit) error {
-		return copied.Store(t.Context(), "c", lineage.CommitIDAt(lineage.Position(before), sent[0].Runs), c)
+		return copied.ApplyCommit(t.Context(), "c", lineage.CommitIDAt(lineage.Position(before), sent[0].Runs), c)
 	}
 	wantKind(t, store(sent[0].Position, sent[1]), errs.OutOfSequence)
 	if err := store(0, sent[0]); err != nil {

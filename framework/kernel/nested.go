@@ -24,7 +24,7 @@ func (tx *transaction) Invoke(c model.Call) (model.Result, error) {
 	r, err := tx.invoke(c)
 	if err != nil {
 		level := slog.LevelDebug
-		if Grave(err) {
+		if IsUnexpected(err) {
 			level = slog.LevelWarn
 		}
 		d.Log.Log(context.Background(), level, "nested call failed", "object", c.Object, "method", c.Method,
@@ -33,9 +33,9 @@ func (tx *transaction) Invoke(c model.Call) (model.Result, error) {
 	return r, err
 }
 
-// Grave reports an error whose cause the station's log should tell, since
+// IsUnexpected reports an error whose cause the station's log should tell, since
 // nobody else does.
-func Grave(err error) bool {
+func IsUnexpected(err error) bool {
 	switch errs.KindOf(err) {
 	case errs.Internal, errs.Corrupt, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:
 		return true
@@ -61,18 +61,18 @@ func (tx *transaction) invoke(c model.Call) (model.Result, error) {
 		return model.Result{}, err
 	}
 	if to != d.Station {
-		tx.o.abroad.Store(true)
-		r, err := d.Others.Forward(ctx, to, c)
-		tx.o.abroad.Store(false)
-		tx.reached = tx.reached || !harmless(err)
+		tx.o.callsRemote.Store(true)
+		r, err := d.Peers.Forward(ctx, to, c)
+		tx.o.callsRemote.Store(false)
+		tx.cannotRetry = tx.cannotRetry || !harmless(err)
 		tx.external = tx.external || r.Changed || err != nil && !harmless(err)
 		return r, err
 	}
-	t := &task{ctx: ctx, due: c.Deadline, call: &c, from: tx.o}
+	t := &task{ctx: ctx, deadline: c.Deadline, call: &c, caller: tx.o}
 	r, err := d.invoke(t)
-	tx.reached = tx.reached || t.nested || t.wrote && !harmless(err)
+	tx.cannotRetry = tx.cannotRetry || t.cannotRetry || t.wrote && !harmless(err)
 	tx.external = tx.external || t.external || t.saved && !harmless(err)
-	if t.over() != nil {
+	if t.expired() != nil {
 		return model.Result{}, abandoned()
 	}
 	return r, err
@@ -81,45 +81,45 @@ func (tx *transaction) invoke(c model.Call) (model.Result, error) {
 // homeOf gives the station that runs a call. An object has one home, whichever station the
 // call names; of a station on its own others cannot be named.
 func (d *Dispatcher) homeOf(c model.Call) (id.Station, error) {
-	if d.trial != nil { // of which all run here
-		_, err := d.trial.of.homeOf(c)
+	if d.dryRun != nil { // of which all run here
+		_, err := d.dryRun.station.homeOf(c)
 		return d.Station, err
 	}
-	if d.Others == nil {
+	if d.Peers == nil {
 		if c.Station != "" && c.Station != d.Station {
 			return "", errs.New(errs.NotFound, "no_such_station", "There is no station %q: this station is in no cluster.", c.Station)
 		}
 		return d.Station, nil
 	}
-	return cmp.Or(d.Others.Home(c.Object), d.Station), nil
+	return cmp.Or(d.Peers.Home(c.Object), d.Station), nil
 }
 
-// jamTime is how long a call from another station waits for an object that waits for another
+// remoteDeadlockTime is how long a call from another station waits for an object that waits for another
 // station itself. The two may wait for each other, which neither station can see.
-const jamTime = time.Second
+const remoteDeadlockTime = time.Second
 
-// jammed waits for a queued task, and reports whether it gave up since the object waits for
+// suspectsDeadlock waits for a queued task, and reports whether it gave up since the object waits for
 // another station.
-func (o *object) jammed(t *task) bool {
-	if t.call == nil || len(t.call.Chain) == 0 || t.from != nil {
+func (o *object) suspectsDeadlock(t *task) bool {
+	if t.call == nil || len(t.call.Chain) == 0 || t.caller != nil {
 		return false
 	}
 	for {
-		look := time.Now().Add(jamTime)
-		if look.After(t.due) || waitUntil(t.ctx, look, t.ended) == nil || t.ctx.Err() != nil {
+		look := time.Now().Add(remoteDeadlockTime)
+		if look.After(t.deadline) || waitUntil(t.ctx, look, t.ended) == nil || t.ctx.Err() != nil {
 			return false
 		}
-		if o.awaitsAbroad() {
+		if o.awaitsRemote() {
 			return o.withdraw(t)
 		}
 	}
 }
 
-// awaitsAbroad reports whether the running call waits for another station, be it through other objects of this one.
-func (o *object) awaitsAbroad() bool {
+// awaitsRemote reports whether the running call waits for another station, be it through other objects of this one.
+func (o *object) awaitsRemote() bool {
 	o.d.graph.Lock()
 	defer o.d.graph.Unlock()
-	for ; !o.abroad.Load(); o = o.awaits.at {
+	for ; !o.callsRemote.Load(); o = o.awaits.object {
 		if o.awaits == nil {
 			return false
 		}
@@ -145,7 +145,7 @@ func abandoned() error {
 // outcome returns the error that the caller of a task sees. After side effects, an error that means "nothing happened,
 // try again" would make the client repeat them, so it becomes errs.Unknown. So does any failure to commit.
 func (t *task) outcome(err error) error {
-	if !t.nested || err == nil {
+	if !t.cannotRetry || err == nil {
 		return err
 	}
 	switch errs.KindOf(err) {
@@ -161,35 +161,35 @@ func (t *task) outcome(err error) error {
 // link takes a task into the mailbox. Of a nested one it notes for whom its caller waits. Errors: errs.Loop (call_deadlock)
 // where the mailbox waits for that of t.from, be it through others; enqueue's.
 func (o *object) link(t *task) (source Source, free bool, err error) {
-	if t.from == nil {
+	if t.caller == nil {
 		return o.enqueue(t)
 	}
 	g := &o.d.graph
 	g.Lock()
 	defer g.Unlock()
-	for at := o; ; at = at.awaits.at {
-		if at == t.from {
-			return Source{}, false, errs.New(errs.Loop, "call_deadlock", "The objects %q and %q wait for each other: the call cannot run before the one that makes it has ended.", t.from.id, o.id)
+	for at := o; ; at = at.awaits.object {
+		if at == t.caller {
+			return Source{}, false, errs.New(errs.Loop, "call_deadlock", "The objects %q and %q wait for each other: the call cannot run before the one that makes it has ended.", t.caller.id, o.id)
 		}
 		if at.awaits == nil {
 			break
 		}
 	}
 	if source, free, err = o.enqueue(t); err == nil {
-		t.from.awaits = t
+		t.caller.awaits = t
 	}
 	return source, free, err
 }
 
 // unlink notes that the caller of a nested call waits for no mailbox any more.
 func (t *task) unlink() {
-	if t.from == nil {
+	if t.caller == nil {
 		return
 	}
-	g := &t.at.d.graph
+	g := &t.object.d.graph
 	g.Lock()
-	if t.from.awaits == t {
-		t.from.awaits = nil
+	if t.caller.awaits == t {
+		t.caller.awaits = nil
 	}
 	g.Unlock()
 }

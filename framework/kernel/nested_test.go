@@ -409,7 +409,7 @@ func TestNestedCallOfAnotherStation(t *testing.T) {
 	s := newStationOver(t, m, kernel.DefaultLimits())
 	e := elsewhere{calls: make(chan model.Call, 1)}
 	d := kernel.New(kernel.Options{
-		Station: "s1", Store: s.disk, Others: e, Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: kernel.DefaultLimits(),
+		Station: "s1", Store: s.disk, Peers: e, Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: kernel.DefaultLimits(),
 	})
 	s.Dispatcher = d
 	s.put(t, "a", counter+`

@@ -22,63 +22,63 @@ type object struct {
 	d  *Dispatcher
 	id id.Object
 
-	repeated atomic.Uint64 // calls that ran twice
-	asked    atomic.Bool   // scripts read its log: entries count as changes
-	abroad   atomic.Bool   // the running call waits for another station
-	epoch    atomic.Uint64 // in which the object was opened
-	opened   atomic.Uint64 // counts how often it was opened
+	retries     atomic.Uint64 // calls that ran twice
+	readsLog    atomic.Bool   // scripts read its log: entries count as changes
+	callsRemote atomic.Bool   // the running call waits for another station
+	epoch       atomic.Uint64 // in which the object was opened
+	openings    atomic.Uint64 // counts how often it was opened
 
 	mu       sync.Mutex
 	source   Source
 	queue    []*task
-	busy     bool   // a goroutine works through the queue
-	inflight int    // commits that storage has not answered
-	answered signal // there is none any more
-	failed   *live  // the state whose commits storage did not take, and that must not be used again
-	gate     gate   // whether calls run
-	dropped  bool   // the object was deleted, and another mailbox takes the place of this one
-	version  uint64 // of the data in memory: another one after each change
-	waiting  int    // calls that are aside and wait
-	running  int    // calls that are aside and run on
+	busy     bool         // a goroutine works through the queue
+	inflight int          // commits that storage has not answered
+	drained  signal       // there is none any more
+	failed   *live        // the state whose commits storage did not take, and that must not be used again
+	state    serviceState // whether calls run
+	dropped  bool         // the object was deleted, and another mailbox takes the place of this one
+	version  uint64       // of the data in memory: another one after each change
+	waiting  int          // calls that are aside and wait
+	running  int          // calls that are aside and run on
 	spares   []warmVM
-	lock     *aside        // the detached call that holds the write lock, or nil
+	lock     *detachedCall // the detached call that holds the write lock, or nil
 	since    time.Time     // when the object last stopped running here, or when the mailbox was created
 	fetching chan struct{} // see fetches; nil before the first
 
 	awaits *task // the nested call whose mailbox the running call waits for; guarded by d.graph
 
-	rest   *list.Element // in the list of warm objects; guarded by d.warm, as are
-	weight int           // what d.warm counts of it
-	large  bool          // its VM holds of the budget of all VMs
+	idleEntry *list.Element // in the list of warm objects; guarded by d.warm, as are
+	weight    int           // what d.warm counts of it
+	large     bool          // its VM holds of the budget of all VMs
 
 	// For the working goroutine alone, or for whoever makes a resting object cold. Both hold mu to write live, its info,
 	// and latest, which others may read.
-	live    *live         // nil while the object is cold
-	vm      warmVM        // none until needed
-	latest  *pending      // the newest commit, acknowledged or not
-	logged  time.Time     // of the newest log entry since the start
-	writing run           // that the next commit belongs to, if none of this has changed
-	told    *rate.Limiter // failures in the station's log; nil before the first
-	load    load
-	planned uint64    // the version whose schedules the object has, see plan
-	looked  time.Time // when plan looked last
+	live            *live         // nil while the object is cold
+	vm              warmVM        // none until needed
+	latest          *pending      // the newest commit, acknowledged or not
+	logged          time.Time     // of the newest log entry since the start
+	session         writeSession  // that the next commit belongs to, if none of this has changed
+	failureLogLimit *rate.Limiter // failures in the station's log; nil before the first
+	load            load
+	planned         uint64    // the version whose schedules the object has, see plan
+	plannedAt       time.Time // when plan looked last
 }
 
 // warmVM is a VM, nil for none.
 type warmVM struct {
 	VM
-	of uint64 // the source version that it runs
-	at uint64 // the object's version that its locals may know of: it answers for no other
+	source  uint64 // the source version that it runs
+	version uint64 // the object's version that its locals may know of: it answers for no other
 }
 
 // load is how long a source version takes to load: its shortest load, as others take longer on a busy machine.
 type load struct {
-	of   uint64
-	took time.Duration
+	source uint64
+	took   time.Duration
 }
 
-// life returns the object's current incarnation.
-func (o *object) life() uint64 { return lineage.IncarnationOf(o.live.info.Incarnation) }
+// incarnation returns the object's current incarnation.
+func (o *object) incarnation() uint64 { return lineage.IncarnationOf(o.live.info.Incarnation) }
 
 // serving reports whether the object has a source to run.
 func (o *object) serving() bool {
@@ -91,8 +91,8 @@ func (o *object) serving() bool {
 // and gives its error. Where the mailbox is free the task runs on the goroutine of
 // its caller, which has nothing else to do; no other is woken for it.
 func (o *object) do(t *task) error {
-	t.at = o
-	due := t.due // which changes if the call runs again
+	t.object = o
+	due := t.deadline // which changes if the call runs again
 	source, free, err := o.link(t)
 	if err != nil {
 		if err = o.awaitOpen(t, err); err != nil {
@@ -104,9 +104,9 @@ func (o *object) do(t *task) error {
 	}
 	if free {
 		o.runAlone(t, source)
-		return t.outcome(t.settled())
+		return t.outcome(t.awaitDurable())
 	}
-	if o.jammed(t) {
+	if o.suspectsDeadlock(t) {
 		return errs.New(errs.Loop, "call_deadlock", "The object %q waits for another station, which may wait for this call: it was not made.", o.id)
 	}
 	if why := waitUntil(t.ctx, due, t.ended); why != nil {
@@ -116,7 +116,7 @@ func (o *object) do(t *task) error {
 		}
 		<-t.ended // it has begun, and ends with its own deadline
 	}
-	return t.outcome(t.settled())
+	return t.outcome(t.awaitDurable())
 }
 
 // enqueue takes a task into the mailbox. Where that was free nobody works for the
@@ -129,21 +129,21 @@ func (o *object) enqueue(t *task) (source Source, free bool, err error) {
 		e.Err = errDropped
 		return Source{}, false, e
 	}
-	if o.gate != opened && t.writes() {
-		return Source{}, false, o.closed()
+	if o.state != stateOpen && t.writes() {
+		return Source{}, false, o.errNotOpen()
 	}
-	if t.writes() && t.rank == arrived && len(o.queue)+o.inflight >= o.d.Limits.Waiting {
+	if t.writes() && t.rank == rankNew && len(o.queue)+o.inflight >= o.d.Limits.Waiting {
 		return Source{}, false, o.tooMany(o.d.Limits.Waiting)
 	}
 	if !o.busy && !o.blocks(t) {
 		o.busy = true
-		o.renew()
+		o.dropFailedState()
 		return o.source, true, nil
 	}
 	if !o.busy {
-		t.rank = max(t.rank, begun) // as in next
+		t.rank = max(t.rank, rankResumed) // as in next
 	}
-	t.ended, t.came = make(chan struct{}), time.Now()
+	t.ended, t.queuedAt = make(chan struct{}), time.Now()
 	o.queue = slices.Insert(o.queue, o.behind(t.rank), t)
 	return Source{}, false, nil
 }
@@ -156,7 +156,7 @@ func (o *object) tooMany(n int) error {
 
 // behind gives the place in the queue behind all tasks of a rank. The caller holds o.mu.
 func (o *object) behind(r rank) int {
-	if r == arrived {
+	if r == rankNew {
 		return len(o.queue)
 	}
 	if i := slices.IndexFunc(o.queue, func(t *task) bool { return t.rank < r }); i >= 0 {
@@ -195,15 +195,15 @@ func (o *object) runAlone(t *task, source Source) {
 	}()
 	o.perform(t, source)
 	t.unlink()
-	if t.away {
-		t.endTurn()
+	if t.leftMailbox {
+		t.releaseMailbox()
 	} else {
-		o.pass()
+		o.handOff()
 	}
 }
 
-// pass has another goroutine go on with the mailbox.
-func (o *object) pass() {
+// handOff has another goroutine go on with the mailbox.
+func (o *object) handOff() {
 	if next, source := o.next(); next != nil {
 		go o.run(next, source)
 		return
@@ -216,8 +216,8 @@ func (o *object) run(t *task, source Source) {
 	for t != nil {
 		o.perform(t, source)
 		t.unlink() // before the next task runs, for which nobody here waits
-		if t.away {
-			t.endTurn()
+		if t.leftMailbox {
+			t.releaseMailbox()
 			close(t.ended)
 			return
 		}
@@ -234,15 +234,15 @@ func (o *object) next() (*task, Source) {
 	// A call that overtakes waiting writers may turn out to be a writer too. It must then queue behind them.
 	i := 0
 	for ; i < len(o.queue) && o.blocks(o.queue[i]); i++ {
-		o.queue[i].rank = max(o.queue[i].rank, begun)
+		o.queue[i].rank = max(o.queue[i].rank, rankResumed)
 	}
 	if i == len(o.queue) {
 		if len(o.queue) == 0 {
 			o.queue = nil
 		}
 		o.busy = false
-		if o.resting() {
-			o.d.warm.rested(o)
+		if o.idle() {
+			o.d.warm.markIdle(o)
 		}
 		return nil, Source{}
 	}
@@ -250,13 +250,13 @@ func (o *object) next() (*task, Source) {
 	copy(o.queue[1:], o.queue[:i])
 	o.queue[0] = nil
 	o.queue = o.queue[1:]
-	o.renew()
+	o.dropFailedState()
 	return t, o.source
 }
 
-// renew drops a state that storage does not share. The caller holds o.mu, and
+// dropFailedState drops a state that storage does not share. The caller holds o.mu, and
 // works for the object.
-func (o *object) renew() {
+func (o *object) dropFailedState() {
 	if o.failed == nil {
 		return
 	}
@@ -275,18 +275,18 @@ func (o *object) reload() { o.fail(o.live) }
 // waits for that.
 func (o *object) resolved(p *pending) {
 	switch {
-	case p.moved && p.err == nil:
+	case p.dueChanged && p.err == nil:
 		o.d.Jobs.Due(o.id, p.commit.Due)
-	case p.moved: // it may be stored all the same
-		o.d.Jobs.Look(o.id)
+	case p.dueChanged: // it may be stored all the same
+		o.d.Jobs.Wake(o.id)
 	}
 	o.mu.Lock()
 	close(p.done) // before anybody can read the state again
 	if o.inflight--; o.inflight == 0 {
-		o.answered.send()
+		o.drained.send()
 	}
-	if o.resting() {
-		o.d.warm.rested(o)
+	if o.idle() {
+		o.d.warm.markIdle(o)
 	}
 	o.mu.Unlock()
 	o.d.warm.trim()

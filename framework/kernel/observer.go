@@ -80,13 +80,13 @@ func (noObserver) ObjectChanged(ObjectEvent) {}
 func (t *task) event(err error, started time.Time) CallEvent {
 	return CallEvent{
 		Call:          t.call,
-		Memo:          &t.answers,
+		Memo:          &t.memo,
 		Version:       t.source.Version,
 		Status:        t.result.Status,
 		Err:           err,
 		Started:       started,
 		Ended:         time.Now(),
-		Found:         t.at != nil,
+		Found:         t.object != nil,
 		Moved:         t.source.Version == 0 && isMoving(err),
 		Failed:        t.failed(err),
 		Recordable:    t.recordable(),
@@ -110,12 +110,12 @@ func (t *task) failed(err error) bool {
 
 // recordable reports whether the object is open here, and both the script that ran and the current one allow recording.
 func (t *task) recordable() bool {
-	o := t.at
+	o := t.object
 	if o == nil {
 		return false
 	}
 	o.mu.Lock()
-	current, open := o.source.Program, o.gate == opened
+	current, open := o.source.Program, o.state == stateOpen
 	o.mu.Unlock()
 	return open && current != nil && current.Recorded() && cmp.Or(t.source.Program, current).Recorded()
 }

@@ -13,8 +13,8 @@ import (
 const (
 	maxBatch    = 16 << 20 // bytes of commits in one batch
 	largeCommit = 1 << 20  // one of more bytes has a batch of its own
-	// worth is how many commits are worth a second batch while storage still has the first.
-	worth = 16
+	// minSecondBatch is how many commits are worth a second batch while storage still has the first.
+	minSecondBatch = 16
 )
 
 // pending is a commit on its way to storage.
@@ -27,9 +27,9 @@ type pending struct {
 	done chan struct{} // closed once err is set
 	err  error         // nil: durable
 
-	copied bool   // another station made it
-	moved  bool   // it changes when the object is due
-	runs   string // of the object with it
+	replicated bool   // another station made it
+	dueChanged bool   // it changes when the object is due
+	sessions   string // of the object with it
 }
 
 // pipeline sends the commits of all objects to storage in batches. While one is on its way the next
@@ -41,23 +41,23 @@ type pipeline struct {
 	limit    int
 	observer Observer
 
-	committed func([]storage.Commit) // Options.Committed
+	replicate func([]storage.Commit) // Options.Committed
 
-	mu      sync.Mutex
-	waiting []*pending
-	bytes   int           // of waiting commits and those on their way
-	away    int           // batches on their way, at most two
-	passed  bool          // a batch has gone before the oldest commit, which is large
-	sending bool          // a goroutine hands batches over, and looks for more before it leaves
-	ended   chan struct{} // closed once nothing is on its way; nil until the pipeline is closed
-	entries entries       // of all objects
+	mu        sync.Mutex
+	waiting   []*pending
+	bytes     int           // of waiting commits and those on their way
+	inflight  int           // batches on their way, at most two
+	overtaken bool          // a batch has gone before the oldest commit, which is large
+	sending   bool          // a goroutine hands batches over, and looks for more before it leaves
+	closed    chan struct{} // closed once nothing is on its way; nil until the pipeline is closed
+	entries   entries       // of all objects
 }
 
 // add takes a commit, or refuses it where too much is waiting. Its caller calls send next, holding no lock.
 func (p *pipeline) add(c *pending) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.ended != nil {
+	if p.closed != nil {
 		return errs.New(errs.Unavailable, "stopping", "The station is stopping; nothing was changed.")
 	}
 	if p.bytes > 0 && p.bytes+c.size > p.limit {
@@ -73,23 +73,23 @@ func (p *pipeline) add(c *pending) error {
 // that ends first.
 func (p *pipeline) close(ctx context.Context) error {
 	p.mu.Lock()
-	if p.ended == nil {
-		p.ended = make(chan struct{})
-		p.rest()
+	if p.closed == nil {
+		p.closed = make(chan struct{})
+		p.closeIfIdle()
 	}
 	p.mu.Unlock()
 	select {
-	case <-p.ended:
+	case <-p.closed:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-// rest ends a closed pipeline that has nothing left. The caller holds p.mu.
-func (p *pipeline) rest() {
-	if p.ended != nil && p.away == 0 && len(p.waiting) == 0 {
-		close(p.ended)
+// closeIfIdle ends a closed pipeline that has nothing left. The caller holds p.mu.
+func (p *pipeline) closeIfIdle() {
+	if p.closed != nil && p.inflight == 0 && len(p.waiting) == 0 {
+		close(p.closed)
 	}
 }
 
@@ -101,9 +101,9 @@ func (p *pipeline) send() {
 		return
 	}
 	p.sending = true
-	for len(p.waiting) > 0 && (p.away == 0 || p.away == 1 && len(p.waiting) >= worth) {
+	for len(p.waiting) > 0 && (p.inflight == 0 || p.inflight == 1 && len(p.waiting) >= minSecondBatch) {
 		batch := p.next()
-		p.away++
+		p.inflight++
 		p.mu.Unlock()
 		p.submit(batch)
 		p.mu.Lock()
@@ -119,21 +119,21 @@ func (p *pipeline) next() []*pending {
 		n++
 	}
 	if n == 0 {
-		if p.passed = !p.passed; p.passed {
-			if batch := p.pass(); len(batch) > 0 {
+		if p.overtaken = !p.overtaken; p.overtaken {
+			if batch := p.overtake(); len(batch) > 0 {
 				return batch
 			}
 		}
-		n, p.passed = 1, false
+		n, p.overtaken = 1, false
 	}
 	batch := p.waiting[:n:n]
 	p.waiting = p.waiting[n:]
 	return batch
 }
 
-// pass takes out a batch of the commits that are not large and not behind another of
+// overtake takes out a batch of the commits that are not large and not behind another of
 // their own object.
-func (p *pipeline) pass() (batch []*pending) {
+func (p *pipeline) overtake() (batch []*pending) {
 	behind, size := map[*object]bool{}, 0
 	var rest []*pending
 	for _, c := range p.waiting {
@@ -159,17 +159,17 @@ func (p *pipeline) submit(batch []*pending) {
 	// change. Callers have deadlines of their own, and the limit bounds what waits.
 	began := time.Now()
 	p.store.Begin(commits, func(results []error) {
-		p.answered(batch, BatchEvent{Commits: commits, Errors: results, Took: time.Since(began)})
+		p.complete(batch, BatchEvent{Commits: commits, Errors: results, Took: time.Since(began)})
 		p.mu.Lock()
-		p.away--
-		p.rest()
+		p.inflight--
+		p.closeIfIdle()
 		p.mu.Unlock()
 		p.send()
 	})
 }
 
-// answered passes storage's results for a batch to the observer, to replication and to the waiting callers.
-func (p *pipeline) answered(batch []*pending, e BatchEvent) {
+// complete passes storage's results for a batch to the observer, to replication and to the waiting callers.
+func (p *pipeline) complete(batch []*pending, e BatchEvent) {
 	for i, c := range batch {
 		if e.Errors[i] != nil {
 			c.err = p.uncertain(&c.commit, e.Errors[i])
@@ -177,8 +177,8 @@ func (p *pipeline) answered(batch []*pending, e BatchEvent) {
 			p.fail(c)
 		}
 	}
-	if p.committed != nil {
-		p.tell(batch)
+	if p.replicate != nil {
+		p.replicateBatch(batch)
 	}
 	p.mu.Lock()
 	p.observer.Committed(e)
@@ -186,17 +186,17 @@ func (p *pipeline) answered(batch []*pending, e BatchEvent) {
 	p.resolve(batch)
 }
 
-// tell hands over what calls have changed, see Options.Committed.
-func (p *pipeline) tell(batch []*pending) {
+// replicateBatch hands over what calls have changed, see Options.Committed.
+func (p *pipeline) replicateBatch(batch []*pending) {
 	var commits []storage.Commit
 	for _, c := range batch {
-		if c.err == nil && !c.copied && hasData(&c.commit) {
+		if c.err == nil && !c.replicated && hasData(&c.commit) {
 			commits = append(commits, c.commit)
-			commits[len(commits)-1].Runs = c.runs
+			commits[len(commits)-1].Runs = c.sessions
 		}
 	}
 	if len(commits) > 0 {
-		p.committed(commits)
+		p.replicate(commits)
 	}
 }
 
@@ -222,7 +222,7 @@ func (p *pipeline) fail(c *pending) {
 
 // builtOn is the error of a commit behind one that was not stored.
 func builtOn(err error) error {
-	return errs.Wrap(errs.Unavailable, "dispatch.Commit", err, "An earlier change of the object could not be stored, and this one builds on it; it was not stored. Try again.")
+	return errs.Wrap(errs.Unavailable, "kernel.Commit", err, "An earlier change of the object could not be stored, and this one builds on it; it was not stored. Try again.")
 }
 
 // resolve tells those who wait that the outcome of commits is known. Their bytes
@@ -251,13 +251,13 @@ func (p *pipeline) uncertain(c *storage.Commit, err error) error {
 	case errs.Invalid, errs.TooLarge:
 		if e.Code == "no_upload" { // storage was started again since the bytes came, or an hour has passed; or storage does not take it for what it gave
 			p.log.Warn("uploaded bytes are gone", "object", c.Object, "request_id", c.RequestID, "error", err)
-			return uploadLost("dispatch.Commit", err)
+			return uploadLost("kernel.Commit", err)
 		}
 		// The kernel made a commit that it should not have.
 		p.log.Error("storage refused a commit", "object", c.Object, "sequence", c.Sequence, "request_id", c.RequestID, "error", err)
-		return errs.Wrap(errs.Unavailable, "dispatch.Commit", err, "The storage refused the change, and nothing was stored; the station's log says why.")
+		return errs.Wrap(errs.Unavailable, "kernel.Commit", err, "The storage refused the change, and nothing was stored; the station's log says why.")
 	}
-	return errs.Wrap(errs.Unknown, "dispatch.Commit", err, "The change was not acknowledged and may or may not have been stored.")
+	return errs.Wrap(errs.Unknown, "kernel.Commit", err, "The change was not acknowledged and may or may not have been stored.")
 }
 
 func sizeOfAll(list []*pending) (n int) {

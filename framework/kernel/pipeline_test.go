@@ -14,10 +14,10 @@ import (
 
 // ahead begins calls of a counter: one whose commit hangs in storage, as many more as are
 // worth a batch that goes ahead of the answer, and two that wait behind these.
-func ahead(t *testing.T, s *station, g *gate) (calls []<-chan outcome) {
+func ahead(t *testing.T, s *station, g *serviceState) (calls []<-chan outcome) {
 	t.Helper()
 	s.put(t, "c", counter)
-	for n := range 1 + kernel.Worth + 2 {
+	for n := range 1 + kernel.MinSecondBatch + 2 {
 		calls = append(calls, s.start("c", "GET"))
 		until(t, "the call has run", func() bool { return s.Inflight("c") == n+1 })
 	}
@@ -39,7 +39,7 @@ func TestBatchGoesAhead(t *testing.T) {
 		sizes = append(sizes, len(await(t, g.entered)))
 		g.verdict <- nil
 	}
-	if want := []int{kernel.Worth, 2}; !slices.Equal(sizes, want) {
+	if want := []int{kernel.MinSecondBatch, 2}; !slices.Equal(sizes, want) {
 		t.Errorf("Batches of %v commits follow the first, want %v", sizes, want)
 	}
 	for n, c := range calls {
@@ -91,10 +91,10 @@ func TestReloadWaitsForWhatWentAhead(t *testing.T) {
 	}
 	await(t, g.entered) // what went ahead has not been stored yet
 	next := s.start("c", "GET")
-	until(t, "the next call has begun", func() bool { return s.Busy("c") || s.Inflight("c") > kernel.Worth })
+	until(t, "the next call has begun", func() bool { return s.Busy("c") || s.Inflight("c") > kernel.MinSecondBatch })
 	g.verdict <- nil
 	g.verdict <- nil
-	if o := await(t, next); o.err != nil || count(t, o.result) != 1+kernel.Worth+1 {
+	if o := await(t, next); o.err != nil || count(t, o.result) != 1+kernel.MinSecondBatch+1 {
 		t.Errorf("The next call: %s, %v", o.result.Body, o.err)
 	}
 }

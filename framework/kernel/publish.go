@@ -22,7 +22,7 @@ type Publication struct {
 // then, except after errs.Unknown.
 func (d *Dispatcher) Publish(ctx context.Context, p Publication) error {
 	number := p.Version.Number
-	err := d.onSource(ctx, p.Object, func(_ context.Context, o *object) (*pending, error) {
+	err := d.runInternal(ctx, p.Object, func(_ context.Context, o *object) (*pending, error) {
 		tx := transaction{}
 		if number > o.live.info.Head {
 			tx.version = &p.Version
@@ -44,7 +44,7 @@ func (d *Dispatcher) Publish(ctx context.Context, p Publication) error {
 // SetWorking notes which version an object's script file holds. Errors:
 // errs.Invalid where there is no such version, and what storage gives.
 func (d *Dispatcher) SetWorking(ctx context.Context, name id.Object, number uint64) error {
-	return d.onSource(ctx, name, func(_ context.Context, o *object) (*pending, error) {
+	return d.runInternal(ctx, name, func(_ context.Context, o *object) (*pending, error) {
 		switch {
 		case number == 0 || number > o.live.info.Head:
 			return o.latest, errs.New(errs.Invalid, "", "The object %q has no version %d.", name, number)
@@ -58,7 +58,7 @@ func (d *Dispatcher) SetWorking(ctx context.Context, name id.Object, number uint
 // Imported gives what storage has of an object that was imported past the mailbox,
 // and makes the object go on from that.
 func (d *Dispatcher) Imported(ctx context.Context, name id.Object) (storage.ObjectInfo, error) {
-	err := d.onSource(ctx, name, func(_ context.Context, o *object) (*pending, error) {
+	err := d.runInternal(ctx, name, func(_ context.Context, o *object) (*pending, error) {
 		o.reload() // what is in memory may be from before the import
 		return nil, nil
 	})
@@ -68,9 +68,9 @@ func (d *Dispatcher) Imported(ctx context.Context, name id.Object) (storage.Obje
 	return d.Info(ctx, name)
 }
 
-// onSource does something of the station's own between two calls of an object, in service or not.
-func (d *Dispatcher) onSource(ctx context.Context, name id.Object, work func(context.Context, *object) (*pending, error)) error {
-	return d.onMailbox(ctx, name, task{rank: own, work: work})
+// runInternal does something of the station's own between two calls of an object, in service or not.
+func (d *Dispatcher) runInternal(ctx context.Context, name id.Object, work func(context.Context, *object) (*pending, error)) error {
+	return d.onMailbox(ctx, name, task{rank: rankInternal, work: work})
 }
 
 // onMailbox runs a task of an object, which gets a mailbox if it has none.
@@ -99,15 +99,15 @@ func (deleted) Recorded() bool             { return false }
 func (d *Dispatcher) Delete(ctx context.Context, name id.Object) error {
 	var was Source
 	err := d.onMailbox(ctx, name, task{exclusive: true, work: func(_ context.Context, o *object) (*pending, error) {
-		p, err := o.commit(&transaction{o: o, ends: true}, "", 0)
+		p, err := o.commit(&transaction{o: o, deletesObject: true}, "", 0)
 		if err != nil {
 			return nil, err
 		}
 		o.dropVM()
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		if d.Begin != nil {
-			o.gate = unbegun // the next life has another line
+		if d.StartEpoch != nil {
+			o.state = stateUnstarted // the next life has another line
 		}
 		if was = o.source; was.Program != nil {
 			o.source.Program = deleted{name}

@@ -54,7 +54,7 @@ function PUT() objects.call("b", "GET") return nil, 503 end`)
 // TestARepeatedCallHasItsAnswers: a trial of a call that failed gets what http.fetch got then.
 func TestARepeatedCallHasItsAnswers(t *testing.T) {
 	p := newPartner()
-	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", `
 function POST()
   local answer = http.fetch{ url = "https://a.example", body = "x" }
@@ -72,11 +72,11 @@ function PUT() state.set("mended", true) end`)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if tried := s.Try(t.Context(), kernel.Trial{Call: c, Answers: answers}); tried.Err != nil || string(tried.Result.Body) != "7" || tried.Asks != nil {
+		if tried := s.Try(t.Context(), kernel.DryRun{Call: c, Memo: answers}); tried.Err != nil || string(tried.Result.Body) != "7" || tried.PendingRequest != nil {
 			t.Errorf("the trial gave %+v", tried)
 		}
 		other := []outgoing.Response{{Status: 200, Body: outgoing.Plain("8")}}
-		if tried := s.Try(t.Context(), kernel.Trial{Call: c, Answers: answers, Replies: other}); string(tried.Result.Body) != "8" {
+		if tried := s.Try(t.Context(), kernel.DryRun{Call: c, Memo: answers, Responses: other}); string(tried.Result.Body) != "8" {
 			t.Errorf("with another answer the trial gave %+v", tried)
 		}
 	}
@@ -104,7 +104,7 @@ func TestNextHomeHasItsOwnCalls(t *testing.T) {
 
 // TestNothingIsRecordedAnyMore: `object.recorded = false` counts for calls, too, that began on an earlier version.
 func TestNothingIsRecordedAnyMore(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "d", `function POST() return crypto.hash_password("secret") end`)
 	slow := s.start("d", "POST")
 	await(t, p.began)

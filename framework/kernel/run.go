@@ -14,19 +14,19 @@ import (
 
 // perform runs one task and sets its outcome.
 func (o *object) perform(t *task, source Source) {
-	if why := t.over(); why != nil {
+	if why := t.expired(); why != nil {
 		t.err = tooLate(why, "The call waited too long for the calls before it.")
 		return
 	}
-	if !t.looks {
+	if !t.memoryOnly {
 		if t.err = o.activate(t); t.err != nil {
 			return
 		}
 	}
 	if t.call == nil {
 		before := o.latest
-		t.gate, t.err = t.work(t.ctx, o)
-		t.wrote = t.gate != before
+		t.barrier, t.err = t.work(t.ctx, o)
+		t.wrote = t.barrier != before
 		return
 	}
 	o.performCall(t, source)
@@ -41,18 +41,18 @@ func (o *object) activate(t *task) error {
 	if o.live != nil {
 		return nil
 	}
-	if answered := o.unanswered(); answered != nil {
+	if answered := o.whenDrained(); answered != nil {
 		if why := t.wait(answered); why != nil {
 			return tooLate(why, "The call waited too long for the changes before it.")
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), max(time.Until(t.due), loadTime))
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.ctx), max(time.Until(t.deadline), loadTime))
 	defer cancel()
 	l, err := o.read(ctx)
 	if err != nil {
 		return err
 	}
-	if o.d.Begin != nil {
+	if o.d.StartEpoch != nil {
 		if l.files, err = o.loadFiles(ctx); err != nil { // whose stamps count, see Tip
 			return err
 		}
@@ -63,7 +63,7 @@ func (o *object) activate(t *task) error {
 	o.mu.Lock()
 	o.live, o.latest, o.planned = l, nil, 0
 	o.mu.Unlock()
-	if why := t.over(); why != nil {
+	if why := t.expired(); why != nil {
 		return tooLate(why, "Loading the object's data took too long. The data is loaded now: try again.")
 	}
 	return nil
@@ -71,23 +71,23 @@ func (o *object) activate(t *task) error {
 
 // read gives the state that storage has; that of a trial is a copy.
 func (o *object) read(ctx context.Context) (*live, error) {
-	if o.d.trial != nil {
-		return o.d.trial.copy(o.id)
+	if o.d.dryRun != nil {
+		return o.d.dryRun.copy(o.id)
 	}
-	stored, err := o.d.Options.Store.Load(ctx, o.id)
+	stored, err := o.d.Store.Load(ctx, o.id)
 	return newLive(stored), err
 }
 
-// unanswered gives a channel that is closed once storage has answered for all commits on
+// whenDrained gives a channel that is closed once storage has answered for all commits on
 // their way, nil where there is none. Behind one that failed there may be others, and what
 // they change is not decided before.
-func (o *object) unanswered() <-chan struct{} {
+func (o *object) whenDrained() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.inflight == 0 {
 		return nil
 	}
-	return o.answered.wait()
+	return o.drained.wait()
 }
 
 func (o *object) dropVM() {
@@ -112,11 +112,11 @@ func (o *object) performCall(t *task, source Source) {
 	if job := t.call.Job; job == nil || tx.takeJob(job) {
 		t.result, t.err = o.callScript(t, source, tx)
 	}
-	o.d.leave(t)
+	o.d.reserveResponse(t)
 	if !tx.slotless {
 		o.d.slots.release()
 	}
-	t.nested, t.external, t.made = tx.reached, tx.external, append(t.made, tx.made...)
+	t.cannotRetry, t.external, t.uploads = tx.cannotRetry, tx.external, append(t.uploads, tx.uploads...)
 	if job := t.call.Job; job != nil {
 		job.SideEffects = tx.external
 	}
@@ -129,20 +129,20 @@ func (o *object) performCall(t *task, source Source) {
 			t.err = err
 		}
 	}
-	if tx.aside != nil && !tx.finish() {
+	if tx.detached != nil && !tx.finish() {
 		return
 	}
-	if tx.repeats() {
-		if !tx.reached {
-			o.repeat(t)
+	if tx.needsRetry() {
+		if !tx.cannotRetry {
+			o.retry(t)
 			return
 		}
 		// The write lock keeps out other writers, so only a storage failure gets here.
 		tx.discardSnapshot()
 		t.err = outcomeUnknown(errors.New("the object's state was reloaded during the call"))
 	}
-	t.refusedEmails = tx.unsent
-	t.gate = o.latest // a warm script may answer with anything that an earlier call saw
+	t.refusedEmails = tx.refusedEmails
+	t.barrier = o.latest // a warm script may answer with anything that an earlier call saw
 	if t.err != nil {
 		if o.vm.VM != nil && o.vm.Spent() {
 			o.dropVM()
@@ -159,10 +159,10 @@ func (o *object) performCall(t *task, source Source) {
 		t.err = err
 		return
 	}
-	t.gate, t.wrote = p, true
+	t.barrier, t.wrote = p, true
 	t.saved = len(tx.touched.list)+len(tx.files.list) > 0
 	if !tx.stale {
-		o.vm.at = o.version
+		o.vm.version = o.version
 	}
 }
 
@@ -173,12 +173,12 @@ func (o *object) callScript(t *task, source Source, tx *transaction) (model.Resu
 	}
 	tx.load = o.load.took
 	ctx := context.Background()
-	if o.d.trial != nil {
-		ctx = o.d.trial.ctx
+	if o.d.dryRun != nil {
+		ctx = o.d.dryRun.ctx
 	}
 	return o.vm.Call(ctx, tx, model.Request{
-		Call: *t.call, Station: o.d.Station, Version: source.Version, Deadline: t.due,
-		Yield: tx.yield, Wait: tx.wait, Memo: &t.answers, Redact: &t.call.Redact,
+		Call: *t.call, Station: o.d.Station, Version: source.Version, Deadline: t.deadline,
+		Yield: tx.yield, Wait: tx.wait, Memo: &t.memo, Redact: &t.call.Redact,
 	})
 }
 
@@ -187,7 +187,7 @@ func (o *object) ensureVM(source Source) error {
 	if source.Program == nil { // withdrawn while the call waited
 		return NotInService(o.id)
 	}
-	if o.vm.VM != nil && o.vm.of == source.Version && o.vm.at == o.version {
+	if o.vm.VM != nil && o.vm.source == source.Version && o.vm.version == o.version {
 		return nil
 	}
 	o.dropVM()
@@ -195,11 +195,11 @@ func (o *object) ensureVM(source Source) error {
 		return nil
 	}
 	began := time.Now()
-	vm, err := source.Program.NewVM(o.d.pass)
+	vm, err := source.Program.NewVM(o.d.yieldSlot)
 	if err != nil {
 		return err
 	}
-	if took := time.Since(began); o.load.of != source.Version || took < o.load.took {
+	if took := time.Since(began); o.load.source != source.Version || took < o.load.took {
 		o.load = load{source.Version, took}
 	}
 	o.vm = warmVM{vm, source.Version, o.version}
@@ -210,32 +210,32 @@ func (o *object) ensureVM(source Source) error {
 // commit makes one commit of a transaction, applies it to the object in memory
 // and hands it to the pipeline. An error means that nothing was handed over.
 func (o *object) commit(tx *transaction, requestID string, source uint64) (*pending, error) {
-	if !o.d.Options.Store.Up() {
+	if !o.d.Store.Up() {
 		return nil, storageDown()
 	}
 	stampTime, _ := o.d.Clock.Next()
 	c := o.live.build(o.d.Station, stampTime, o.epoch.Load(), tx)
 	c.Object, c.RequestID, c.Source = o.id, requestID, source
 	if hasData(&c) { // else copies do not get it
-		c.Forget = o.live.forget(c.Stamp.Time, o.d.gone)
-		if err := o.beginRun(&c); err != nil {
+		c.Forget = o.live.forget(c.Stamp.Time, o.d.retention)
+		if err := o.startSession(&c); err != nil {
 			return nil, err
 		}
 	}
 	return o.submit(&pending{o: o, live: o.live, commit: c, size: sizeOf(&c), done: make(chan struct{})}, &c)
 }
 
-// run is when a home wrote without a break, see line.Run.
-type run struct {
-	runs   string // of the object, with this one
-	boot   uint64 // of the storage from which the object was loaded
-	opened uint64 // see object
+// writeSession is when a home wrote without a break, see line.Run.
+type writeSession struct {
+	sessions string // of the object, with this one
+	boot     uint64 // of the storage from which the object was loaded
+	openings uint64 // see object
 }
 
-// beginRun has a commit name the run that begins with it, if one does.
-func (o *object) beginRun(c *storage.Commit) error {
-	now := run{o.live.info.Runs, o.live.boot, o.opened.Load()}
-	if o.d.Begin == nil || now == o.writing {
+// startSession has a commit name the run that begins with it, if one does.
+func (o *object) startSession(c *storage.Commit) error {
+	now := writeSession{o.live.info.Runs, o.live.boot, o.openings.Load()}
+	if o.d.StartEpoch == nil || now == o.session {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), o.d.Limits.MaxTime)
@@ -244,9 +244,9 @@ func (o *object) beginRun(c *storage.Commit) error {
 	if err != nil {
 		return err
 	}
-	next := lineage.NewSessionID(c.Stamp.Time.Wall(), tip.CommitID().Session, o.d.Chance())
+	next := lineage.NewSessionID(c.Stamp.Time.Wall(), tip.CommitID().Session, o.d.Rand())
 	c.Runs = lineage.FormatSessions(tip.Replica().StartSession(next))
-	o.writing = run{c.Runs, now.boot, now.opened}
+	o.session = writeSession{c.Runs, now.boot, now.openings}
 	return nil
 }
 
@@ -268,9 +268,9 @@ func (o *object) addCommit(p *pending, c *storage.Commit) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.failed == o.live {
-		return unshared(nil)
+		return errUnstoredState(nil)
 	}
-	p.runs, p.moved = cmp.Or(c.Runs, o.live.info.Runs), c.Due != o.live.info.Due
+	p.sessions, p.dueChanged = cmp.Or(c.Runs, o.live.info.Runs), c.Due != o.live.info.Due
 	if err := o.d.pipe.add(p); err != nil {
 		return err
 	}
@@ -280,12 +280,12 @@ func (o *object) addCommit(p *pending, c *storage.Commit) error {
 	switch {
 	case len(c.State)+len(c.Files) > 0 || o.live.info.Incarnation != life:
 		o.changed()
-	case o.asked.Load() && len(c.Entries) > 0:
+	case o.readsLog.Load() && len(c.Entries) > 0:
 		// Log entries do not wait for a call with side effects, so they must not invalidate its snapshot.
-		current := o.lock != nil && o.lock.sideEffects && o.lock.at == o.version
+		current := o.lock != nil && o.lock.sideEffects && o.lock.version == o.version
 		o.changed()
 		if current {
-			o.lock.at = o.version
+			o.lock.version = o.version
 		}
 	}
 	o.latest = p
@@ -303,11 +303,11 @@ func (p *pending) acknowledged(ctx context.Context) error {
 	select {
 	case <-p.done:
 		if p.err != nil {
-			return unshared(p.err)
+			return errUnstoredState(p.err)
 		}
 		return nil
 	case <-ctx.Done():
-		return errs.Wrap(errs.Unavailable, "dispatch", context.Cause(ctx), "The storage did not acknowledge in time what the call reads; nothing was changed. Try again.")
+		return errs.Wrap(errs.Unavailable, "kernel", context.Cause(ctx), "The storage did not acknowledge in time what the call reads; nothing was changed. Try again.")
 	}
 }
 
@@ -319,7 +319,7 @@ func (o *object) fail(l *live) {
 	o.failed = l
 }
 
-// unshared is the error of a call that runs on a state which storage does not share.
-func unshared(err error) error {
-	return errs.Wrap(errs.Unavailable, "dispatch", err, "An earlier change of the object could not be stored, and this call builds on it; nothing was changed. Try again.")
+// errUnstoredState is the error of a call that runs on a state which storage does not share.
+func errUnstoredState(err error) error {
+	return errs.Wrap(errs.Unavailable, "kernel", err, "An earlier change of the object could not be stored, and this call builds on it; nothing was changed. Try again.")
 }

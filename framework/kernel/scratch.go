@@ -84,10 +84,10 @@ func (s *Scratch) NextJob(until time.Time) (next jobs.Job, ok bool) {
 	if !ok {
 		return next, false
 	}
-	s.drop(next.Key())
+	s.deleteJob(next.Key())
 	if next.Schedule != nil {
 		again := next.Next(next.Due)
-		s.keep(&again)
+		s.putJob(&again)
 	}
 	return next, true
 }

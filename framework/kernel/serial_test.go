@@ -165,7 +165,7 @@ func newWorld(t *testing.T) *world {
 	for _, name := range []id.Object{"asked", "quiet"} {
 		w.of[name] = &history{logs: name == "asked", data: []data{{}}, changes: map[string]int{}}
 	}
-	w.station = newStation(t, patient(), func(m *storagetest.Memory) { m.OnCommit = w.commit })
+	w.station = newStation(t, generousLimits(), func(m *storagetest.Memory) { m.OnCommit = w.commit })
 	wait := func() { time.Sleep(time.Duration(w.random.IntN(3000)) * time.Microsecond) }
 	for name := range w.of {
 		w.Serve(name, kernel.Source{Version: 1, Program: &waiting{Program: compile(t, planned), before: wait}})
@@ -309,7 +309,7 @@ func randomSteps(random *rand.Rand, name id.Object) (steps []op) {
 
 // Calls of two objects wait, call the other object and wait again. None waits until its time is over.
 func TestCallsThatStepAsideDoNotWaitForEachOther(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	for name, other := range map[id.Object]string{"x": "y", "y": "x"} {
 		s.put(t, name, `
 local function wait() crypto.verify_password("p", "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA") end

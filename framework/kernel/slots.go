@@ -33,8 +33,8 @@ func (s *slots) release() {
 	s.free.Release(1)
 }
 
-// pass lets others run before a script that has run for long.
-func (s *slots) pass() {
+// yield lets others run before a script that has run for long.
+func (s *slots) yield() {
 	s.release()
 	ctx := context.Background() // it has no end, so there are no errors
 	_ = s.long.Acquire(ctx, 1)
@@ -42,15 +42,15 @@ func (s *slots) pass() {
 	s.long.Release(1)
 }
 
-// pass lets others run before a script, or its load, that runs for long.
-func (d *Dispatcher) pass() {
-	d.long()
-	d.slots.pass()
+// yieldSlot lets others run before a script, or its load, that runs for long.
+func (d *Dispatcher) yieldSlot() {
+	d.notifySlow()
+	d.slots.yield()
 }
 
-func (d *Dispatcher) long() {
-	if d.Long != nil {
-		d.Long()
+func (d *Dispatcher) notifySlow() {
+	if d.OnSlowScript != nil {
+		d.OnSlowScript()
 	}
 }
 
@@ -60,7 +60,7 @@ func (d *Dispatcher) acquireSlot(t *task) error {
 		d.slots.held.Add(1)
 		return nil
 	}
-	ctx, cancel := context.WithDeadline(t.begins(), t.due)
+	ctx, cancel := context.WithDeadline(t.startContext(), t.deadline)
 	defer cancel()
 	if err := d.slots.acquire(ctx); err != nil {
 		return tooLate(err, "The call waited too long for scripts of other objects.")
@@ -68,8 +68,8 @@ func (d *Dispatcher) acquireSlot(t *task) error {
 	return nil
 }
 
-// aside runs work that waits, on behalf of a script that runs: meanwhile another script may run in its place.
-func (d *Dispatcher) aside(work func()) {
+// withoutSlot runs work that waits, on behalf of a script that runs: meanwhile another script may run in its place.
+func (d *Dispatcher) withoutSlot(work func()) {
 	d.slots.release()
 	defer d.slots.acquire(context.Background()) //nolint:errcheck // there is none without a deadline
 	work()
@@ -83,32 +83,32 @@ func (d *Dispatcher) Occupy(ctx context.Context, f func(pass func())) error {
 		return tooLate(err, "The work waited too long for the scripts that were running.")
 	}
 	defer d.slots.release()
-	f(d.pass)
+	f(d.yieldSlot)
 	return nil
 }
 
-// smallAnswer is the most bytes of a body that are not counted while they leave.
-const smallAnswer = 32 << 10
+// smallResponse is the most bytes of a body that are not counted while they leave.
+const smallResponse = 32 << 10
 
-// leave has a script that made a large answer wait, in its slot, until there is room
+// reserveResponse has a script that made a large answer wait, in its slot, until there is room
 // among those that are leaving. The answer has that until the context of the call ends:
 // it has left by then, or nobody waits for it. A call whose time ends first goes on
 // without room, since what it did is done.
-func (d *Dispatcher) leave(t *task) {
-	size := min(int64(len(t.result.Body)), int64(d.Limits.Leaving))
-	if size <= smallAnswer || t.from != nil || t.ctx.Done() == nil {
+func (d *Dispatcher) reserveResponse(t *task) {
+	size := min(int64(len(t.result.Body)), int64(d.Limits.Responses))
+	if size <= smallResponse || t.caller != nil || t.ctx.Done() == nil {
 		return
 	}
-	if !d.leaving.TryAcquire(size) {
-		ctx, cancel := context.WithDeadline(t.ctx, t.due)
+	if !d.responseBytes.TryAcquire(size) {
+		ctx, cancel := context.WithDeadline(t.ctx, t.deadline)
 		defer cancel()
-		if d.leaving.Acquire(ctx, size) != nil {
+		if d.responseBytes.Acquire(ctx, size) != nil {
 			return
 		}
 	}
-	release := func() { d.leaving.Release(size) }
+	release := func() { d.responseBytes.Release(size) }
 	stop := context.AfterFunc(t.ctx, release)
-	t.leaves = func() {
+	t.releaseResponse = func() {
 		if stop() {
 			release()
 		}

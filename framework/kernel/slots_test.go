@@ -18,7 +18,7 @@ func TestSlotsAreForThoseWhoHaveNotRun(t *testing.T) {
 				}
 				for range passes {
 					order = append(order, name)
-					s.pass()
+					s.yield()
 				}
 				order = append(order, name)
 				s.release()
@@ -32,8 +32,8 @@ func TestSlotsAreForThoseWhoHaveNotRun(t *testing.T) {
 			run(name, 4)
 		}
 		run("short", 0)
-		s.pass()
-		s.pass()
+		s.yield()
+		s.yield()
 		run("late", 0)
 		s.release()
 		synctest.Wait()

@@ -46,7 +46,7 @@ func TestWithdraw(t *testing.T) {
 // The station writes into an object's log as calls do, and knows what was stored.
 func TestNoteAndInfo(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	if err := s.Note(t.Context(), "c", storage.Error, "broken", []byte(`{"line":2}`)); err != nil {
+	if err := s.AppendLog(t.Context(), "c", storage.Error, "broken", []byte(`{"line":2}`)); err != nil {
 		t.Fatal(err)
 	}
 	logs := s.logs(t, "c")
@@ -62,7 +62,7 @@ func TestNoteAndInfo(t *testing.T) {
 // Whoever asks what is stored of a busy object does not wait for its call.
 func TestInfoOfABusyObject(t *testing.T) {
 	s := newStation(t, kernel.DefaultLimits(), nil)
-	if err := s.Note(t.Context(), "c", storage.Info, "one", nil); err != nil {
+	if err := s.AppendLog(t.Context(), "c", storage.Info, "one", nil); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Hold(t.Context(), "c", func() {
@@ -79,7 +79,7 @@ func TestInfoOfABusyObject(t *testing.T) {
 func TestInfoMakesNoMailbox(t *testing.T) {
 	m := storagetest.NewMemory()
 	s := newStationOver(t, m, kernel.DefaultLimits())
-	if err := s.Note(t.Context(), "c", storage.Info, "one", nil); err != nil {
+	if err := s.AppendLog(t.Context(), "c", storage.Info, "one", nil); err != nil {
 		t.Fatal(err)
 	}
 	had := s.Mailboxes()

@@ -8,10 +8,10 @@ import (
 
 // table is the keys, or the files, that an object has in memory.
 type table[R row] struct {
-	all   btree.Map[string, R]
-	gone  map[string]hlc.Stamp // the stamps of those that were deleted
-	bytes int64                // as the limits count them
-	high  hlc.Time             // the highest stamp among all changes, deletions and forgotten ones too
+	all        btree.Map[string, R]
+	tombstones map[string]hlc.Stamp // the stamps of those that were deleted
+	bytes      int64                // as the limits count them
+	high       hlc.Time             // the highest stamp among all changes, deletions and forgotten ones too
 }
 
 // row is a key's value, or a file. While a call runs that has put it, it has no stamp.
@@ -20,7 +20,7 @@ type row interface {
 	changed() hlc.Stamp
 }
 
-func newTable[R row]() table[R] { return table[R]{gone: map[string]hlc.Stamp{}} }
+func newTable[R row]() table[R] { return table[R]{tombstones: map[string]hlc.Stamp{}} }
 
 // put gives the old row; zero where there is none.
 func (t *table[R]) put(name string, r R) R {
@@ -46,7 +46,7 @@ func (t *table[R]) stamp(name string) hlc.Stamp {
 	if r, has := t.all.Get(name); has {
 		return r.changed()
 	}
-	return t.gone[name]
+	return t.tombstones[name]
 }
 
 // apply takes over a change that was committed, with its stamp.
@@ -54,22 +54,22 @@ func (t *table[R]) apply(name string, r R, deleted bool) {
 	t.high = max(t.high, r.changed().Time)
 	if deleted {
 		t.remove(name)
-		t.gone[name] = r.changed()
+		t.tombstones[name] = r.changed()
 		return
 	}
 	t.put(name, r)
-	delete(t.gone, name)
+	delete(t.tombstones, name)
 }
 
 // forget drops the deletions up to a stamp. A map that was emptied would keep its memory.
 func (t *table[R]) forget(until hlc.Time) {
 	kept := map[string]hlc.Stamp{}
-	for name, stamp := range t.gone {
+	for name, stamp := range t.tombstones {
 		if stamp.Time > until {
 			kept[name] = stamp
 		}
 	}
-	t.gone = kept
+	t.tombstones = kept
 }
 
 // since gives the names of what has changed behind a stamp.
@@ -80,7 +80,7 @@ func (t *table[R]) since(at hlc.Time) (names []string) {
 		}
 		return true
 	})
-	for name, stamp := range t.gone {
+	for name, stamp := range t.tombstones {
 		if stamp.Time > at {
 			names = append(names, name)
 		}

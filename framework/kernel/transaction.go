@@ -20,30 +20,30 @@ type transaction struct {
 	staged  int           // bytes of the commit, as Limits.Staged counts them
 	entries []storage.Entry
 
-	files   changes[file] // what files were
-	written int64         // bytes of files
-	made    []string      // uploads of the script's own
-	version *storage.Version
-	working uint64 // the version that the script file holds; 0: as before
-	ends    bool   // the object's life; a new one begins
-	redue   bool   // it is found out anew when the object is due, even if it was imported and waits
+	files         changes[file] // what files were
+	written       int64         // bytes of files
+	uploads       []string      // uploads of the script's own
+	version       *storage.Version
+	working       uint64 // the version that the script file holds; 0: as before
+	deletesObject bool   // the object's life; a new one begins
+	updatesDue    bool   // it is found out anew when the object is due, even if it was imported and waits
 
 	// Of a call:
-	task     *task
-	unsent   []string            // why each mail was refused
-	aside    *aside              // nil while the call has its turn
-	ran      time.Duration       // about, see slice
-	load     time.Duration       // that the script's load took
-	stale    bool                // the object had changed when the call took its turn again
-	lost     bool                // it had another life then, or storage did not take what the call had seen
-	again    bool                // the script was ended, since it has to run again
-	slotless bool                // it gave its slot back and ended before it had another
-	locked   bool                // it holds the write lock whenever it is detached, because of side effects
-	reached  bool                // it must not be rerun: external is set, or another object may have logged something
-	external bool                // it may have changed another object's data or sent a request with side effects
-	replaced bool                // it is a job that was replaced or cancelled after it had started
-	looked   bool                // for a job by its name
-	named    map[string][]string // keys of jobs by name, see keysOfJob
+	task          *task
+	refusedEmails []string            // why each mail was refused
+	detached      *detachedCall       // nil while the call has its turn
+	ran           time.Duration       // about, see slice
+	load          time.Duration       // that the script's load took
+	stale         bool                // the object had changed when the call took its turn again
+	lost          bool                // it had another life then, or storage did not take what the call had seen
+	mustRetry     bool                // the script was ended, since it has to run again
+	slotless      bool                // it gave its slot back and ended before it had another
+	locked        bool                // it holds the write lock whenever it is detached, because of side effects
+	cannotRetry   bool                // it must not be rerun: external is set, or another object may have logged something
+	external      bool                // it may have changed another object's data or sent a request with side effects
+	replaced      bool                // it is a job that was replaced or cancelled after it had started
+	searchedJobs  bool                // for a job by its name
+	named         map[string][]string // keys of jobs by name, see keysOfJob
 }
 
 var _ model.Object = (*transaction)(nil)
@@ -69,8 +69,8 @@ func (tx *transaction) Get(key string) ([]byte, bool) { return tx.live().get(key
 
 // live is what the call reads and changes.
 func (tx *transaction) live() *live {
-	if tx.aside != nil {
-		return tx.aside.own
+	if tx.detached != nil {
+		return tx.detached.snapshot
 	}
 	return tx.o.live
 }
@@ -111,19 +111,19 @@ func (tx *transaction) Log(level storage.Level, message string, fields []byte) e
 }
 
 // Unsent implements model.Object.
-func (tx *transaction) EmailRefused(why string) { tx.unsent = append(tx.unsent, why) }
+func (tx *transaction) EmailRefused(why string) { tx.refusedEmails = append(tx.refusedEmails, why) }
 
 // Logs implements model.Object. What the object's earlier calls logged may still be on its way: it is
 // in the log once storage has acknowledged it.
 func (tx *transaction) Logs(ctx context.Context, q storage.LogsQuery) (page storage.LogsPage, err error) {
-	if err := tx.turn(false); err != nil {
+	if err := tx.ensureAttached(false); err != nil {
 		return page, err
 	}
-	tx.o.asked.Store(true)
-	tx.o.d.aside(func() {
+	tx.o.readsLog.Store(true)
+	tx.o.d.withoutSlot(func() {
 		if err = tx.o.latest.acknowledged(ctx); err == nil {
 			q.Object = tx.o.id
-			page, err = tx.o.d.Options.Store.Logs(ctx, q)
+			page, err = tx.o.d.Store.Logs(ctx, q)
 		}
 	})
 	return page, err

@@ -31,12 +31,12 @@ func (d *Dispatcher) UpdateWithUploads(
 			tx.undo()
 			return o.latest, ofRequest(err)
 		}
-		if tx.empty() && !tx.redue {
+		if tx.empty() && !tx.updatesDue {
 			return o.latest, nil
 		}
 		return tx.save()
 	})
-	if t == nil || !t.wrote || t.gate.refused() {
+	if t == nil || !t.wrote || t.barrier.refused() {
 		d.DiscardUploads(name, uploads)
 	}
 	return err
@@ -115,7 +115,7 @@ func (t Tx) DeleteFile(ctx context.Context, name string) error {
 }
 
 // Incarnation returns a number that increases when the object is deleted.
-func (t Tx) Incarnation() uint64 { return t.tx.o.life() }
+func (t Tx) Incarnation() uint64 { return t.tx.o.incarnation() }
 
 // Log adds an entry to the object's log. fields is a JSON object or nil.
 func (t Tx) Log(level storage.Level, message string, fields []byte) error {
@@ -137,16 +137,16 @@ func (t Tx) Audit(message string, fields map[string]any) error {
 func (t Tx) Jobs() jobs.Table { return t.tx.live().jobs() }
 
 // PutJob stores a job under its key. It is exempt from the size limits, so that a full object can still run its jobs.
-func (t Tx) PutJob(j *jobs.Job) { t.tx.keep(j) }
+func (t Tx) PutJob(j *jobs.Job) { t.tx.putJob(j) }
 
 // DeleteJob removes the job with a key. Like PutJob, it is exempt from the size limits.
-func (t Tx) DeleteJob(key string) { t.tx.drop(key) }
+func (t Tx) DeleteJob(key string) { t.tx.deleteJob(key) }
 
 // JobsPaused reports whether the object runs no jobs because it was imported and has not been resumed.
 func (t Tx) JobsPaused() bool { return t.tx.live().info.Due == storage.Held }
 
 // ResumeJobs stores the time when the first job is due, if storage has another. This ends a pause.
-func (t Tx) ResumeJobs() { t.tx.redue = t.tx.live().info.Due != t.Jobs().FirstDue() }
+func (t Tx) ResumeJobs() { t.tx.updatesDue = t.tx.live().info.Due != t.Jobs().FirstDue() }
 
 // PlanSchedules makes the object's schedules match those that its script declares, which may load the script. It makes
 // a commit of its own, so call it before any change.

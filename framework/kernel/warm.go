@@ -10,15 +10,15 @@ import (
 // What a warm object takes in memory beside what Limits.State counts; about as
 // TestWeightIsTrue measures it.
 const (
-	warmOverhead = 1 << 10
-	itemOverhead = 160 // of a key's place in the state
-	goneOverhead = 200 // of a deleted key's stamp
+	warmOverhead      = 1 << 10
+	itemOverhead      = 160 // of a key's place in the state
+	tombstoneOverhead = 200 // of a deleted key's stamp
 )
 
-// warmth knows what all warm objects take in memory, and makes those cold that have rested longest while
+// warmCache knows what all warm objects take in memory, and makes those cold that have rested longest while
 // all together take more than the budget. An object rests while no call runs or waits, and storage has
 // acknowledged every commit.
-type warmth struct {
+type warmCache struct {
 	budget int
 
 	mu    sync.Mutex
@@ -31,7 +31,7 @@ type warmth struct {
 func (o *object) weigh() int {
 	n := 0
 	if o.live != nil {
-		n += warmOverhead + int(o.live.state.bytes) + itemOverhead*o.live.state.all.Len() + goneOverhead*len(o.live.state.gone)
+		n += warmOverhead + int(o.live.state.bytes) + itemOverhead*o.live.state.all.Len() + tombstoneOverhead*len(o.live.state.tombstones)
 	}
 	if o.vm.VM != nil {
 		n += o.vm.Size()
@@ -42,38 +42,38 @@ func (o *object) weigh() int {
 	return n
 }
 
-// rested notes that an object rests now; the caller holds o.mu.
-func (w *warmth) rested(o *object) {
+// markIdle notes that an object rests now; the caller holds o.mu.
+func (w *warmCache) markIdle(o *object) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch w.count(o); {
 	case o.weight == 0:
-	case o.rest == nil:
-		o.rest = w.all.PushBack(o)
+	case o.idleEntry == nil:
+		o.idleEntry = w.all.PushBack(o)
 	default:
-		w.all.MoveToBack(o.rest)
+		w.all.MoveToBack(o.idleEntry)
 	}
 }
 
 // count weighs an object; the caller holds o.mu and w.mu.
-func (w *warmth) count(o *object) {
+func (w *warmCache) count(o *object) {
 	n := o.weigh()
 	w.bytes += n - o.weight
 	o.weight, o.large = n, o.vm.VM != nil && o.vm.Size() > model.SmallVM
 }
 
 // trim makes objects cold until the budget holds or none rests. The caller holds no lock.
-func (w *warmth) trim() {
+func (w *warmCache) trim() {
 	for o := w.oldest(false); o != nil; o = w.oldest(false) {
 		w.cool(o)
 	}
 }
 
 // cool makes an object cold that was taken out of the list, if it still rests; else it comes back when it does.
-func (w *warmth) cool(o *object) bool {
+func (w *warmCache) cool(o *object) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if !o.resting() {
+	if !o.idle() {
 		return false
 	}
 	w.drop(o)
@@ -81,7 +81,7 @@ func (w *warmth) cool(o *object) bool {
 }
 
 // oldest takes out the object that has rested longest: one with a large VM, or any where the budget is exceeded.
-func (w *warmth) oldest(large bool) *object {
+func (w *warmCache) oldest(large bool) *object {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for at := w.all.Front(); at != nil && (large || w.bytes > w.budget); at = at.Next() {
@@ -94,15 +94,15 @@ func (w *warmth) oldest(large bool) *object {
 }
 
 // remove takes an object out of the list; the caller holds w.mu.
-func (w *warmth) remove(o *object) {
-	if o.rest != nil {
-		w.all.Remove(o.rest)
-		o.rest = nil
+func (w *warmCache) remove(o *object) {
+	if o.idleEntry != nil {
+		w.all.Remove(o.idleEntry)
+		o.idleEntry = nil
 	}
 }
 
 // drop makes a resting object cold: the next task loads it again. The caller holds o.mu.
-func (w *warmth) drop(o *object) {
+func (w *warmCache) drop(o *object) {
 	o.dropVM()
 	o.changed() // which closes the others
 	o.live, o.latest, o.failed = nil, nil, nil
@@ -123,5 +123,5 @@ func (d *Dispatcher) Shed() bool {
 	return false
 }
 
-// resting reports whether the object can be made cold; the caller holds o.mu.
-func (o *object) resting() bool { return !o.busy && o.inflight+o.waiting+o.running == 0 }
+// idle reports whether the object can be made cold; the caller holds o.mu.
+func (o *object) idle() bool { return !o.busy && o.inflight+o.waiting+o.running == 0 }

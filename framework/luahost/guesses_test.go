@@ -97,7 +97,7 @@ func TestNilsHaveReasons(t *testing.T) {
 	vm := load(t, `function GET() return { json.decode("{") == nil } end function told(answer) return answer.id.x end`)
 	answer(t, vm, newFake(), request("GET"))
 	r := request("JOB")
-	r.Call.Job, r.Call.Body = &model.Job{Run: "told", Answer: true}, []byte(`{"url": "https://pay.example", "error": "refused"}`)
+	r.Call.Job, r.Call.Body = &model.Job{Run: "told", HasResponse: true}, []byte(`{"url": "https://pay.example", "error": "refused"}`)
 	_, err := vm.Call(t.Context(), newFake(), r)
 	if want := "attempt to index field 'id' (a nil value). Before that, a request got no answer: refused"; errs.From(err).Message != "script.lua:1: "+want {
 		t.Errorf("the answer for a job: %v", err)

@@ -68,5 +68,5 @@ type Status struct {
 	Running bool // a call of it, or a change, is in progress or waits for its turn
 	Queued  int  // calls and changes that wait for the one in progress
 	Warm    bool // its state is in memory
-	Twice   int  // calls since the start that ran twice, since the object had changed while they ran aside
+	Retries int  // calls since the start that ran twice, since the object had changed while they ran aside
 }

@@ -42,14 +42,14 @@ const JobMethod = "JOB"
 
 // Job is a job of an object whose time has come.
 type Job struct {
-	Key     string // under which the object keeps it
-	ID      string // the same for all attempts, and of no other
-	Name    string
-	Run     string // the global function
-	Due     time.Time
-	Attempt int  // from 1
-	Began   bool // is set once the script has begun
-	Answer  bool // the body of the call is an outgoing.Response
+	Key         string // under which the object keeps it
+	ID          string // the same for all attempts, and of no other
+	Name        string
+	Run         string // the global function
+	Due         time.Time
+	Attempt     int  // from 1
+	Began       bool // is set once the script has begun
+	HasResponse bool // the body of the call is an outgoing.Response
 
 	// Started is when the script began, or when the request whose response it handles was sent; zero before. A job
 	// that has started runs to its end, even if it is replaced or cancelled.

@@ -14,14 +14,14 @@ func JobCall(object id.Object, requestID string, j *jobs.Job, waits func()) Call
 		RequestID: requestID,
 		Body:      j.Argument(),
 		Job: &Job{
-			Key:     j.Key(),
-			ID:      j.RunKey(),
-			Name:    j.Name,
-			Run:     j.Run,
-			Due:     j.Planned(),
-			Attempt: j.Attempt(),
-			Answer:  j.Answer != nil,
-			Waits:   waits,
+			Key:         j.Key(),
+			ID:          j.RunKey(),
+			Name:        j.Name,
+			Run:         j.Run,
+			Due:         j.Planned(),
+			Attempt:     j.Attempt(),
+			HasResponse: j.Answer != nil,
+			Waits:       waits,
 		},
 	}
 }

@@ -27,7 +27,7 @@ func (v *Views) Metrics(ctx context.Context) ([]byte, error) {
 		{"station_scripts_running", "Scripts that run.", load.Running},
 		{"station_cpus", "CPUs that the kernel may use (GOMAXPROCS); halved while all calls are short.", runtime.GOMAXPROCS(0)},
 		{"station_vms", "Lua VMs that are warm or run.", load.VMs},
-		{"station_commits_pending_bytes", "Bytes of commits that storage has not acknowledged yet.", load.Unstored},
+		{"station_commits_pending_bytes", "Bytes of commits that storage has not acknowledged yet.", load.PendingBytes},
 		{"station_warm_bytes", "Bytes that warm objects take, states and VMs.", load.Warm},
 		{"station_warm_limit_bytes", "Bytes that warm objects may take before those that rest are made cold.", v.Kernel.Limits.Warm},
 		{"station_script_memory_bytes", "Bytes of the budget of all scripts' memory that are in use.", int(v.Budget.Used())},

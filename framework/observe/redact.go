@@ -93,7 +93,7 @@ func RedactMessage(names redact.Names, header []model.Field, body []byte) ([]mod
 }
 
 // redactSending masks an outgoing request, which may be nil.
-func redactSending(names redact.Names, s *model.Sending) {
+func redactSending(names redact.Names, s *model.OutgoingRequest) {
 	if s == nil {
 		return
 	}
@@ -102,9 +102,9 @@ func redactSending(names redact.Names, s *model.Sending) {
 }
 
 // RedactDryRun masks the response of a dry run and everything that it would have logged, changed and sent.
-func RedactDryRun(names redact.Names, t *model.Tried) {
+func RedactDryRun(names redact.Names, t *model.DryRunResult) {
 	t.Result.Header, t.Result.Body = RedactMessage(names, t.Result.Header, t.Result.Body)
-	redactSending(names, t.Asks)
+	redactSending(names, t.PendingRequest)
 	for i := range t.Log {
 		t.Log[i].Fields = names.JSON(t.Log[i].Fields)
 	}
@@ -116,7 +116,7 @@ func RedactDryRun(names redact.Names, t *model.Tried) {
 	for i := range t.Jobs {
 		j := &t.Jobs[i]
 		j.Payload = names.JSON(j.Payload)
-		j.Does = names.URL(j.Does)
+		j.Action = names.URL(j.Action)
 		redactSending(names, j.Sends)
 	}
 }

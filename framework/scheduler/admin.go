@@ -37,7 +37,7 @@ type Store interface {
 
 // Summaries returns a page of the objects that have jobs, and whether more follow. It reads storage, which has all
 // objects of a cluster. Only After and Limit of q are used.
-func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []JobsOf, more bool, err error) {
+func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []Summary, more bool, err error) {
 	limit := q.Limit
 	for q.Limit = storage.MaxPage; ; {
 		page, err := a.Store.Objects(ctx, q)
@@ -54,12 +54,12 @@ func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []J
 			o, err := a.jobsOf(ctx, &page[i])
 			damaged := errs.Is(err, errs.Corrupt) // which must not hide the others
 			if damaged {
-				o.State, o.Why, o.Next = JobsStopped, errs.From(err).Text(), time.Time{}
+				o.State, o.Reason, o.Next = JobsStopped, errs.From(err).Text(), time.Time{}
 			} else if err != nil {
 				return nil, false, err
 			}
 			if damaged || o.Waiting+o.Failed > 0 { // people may have cancelled all jobs of an import
-				list = append(list, o.JobsOf)
+				list = append(list, o.Summary)
 			}
 		}
 		if len(page) < q.Limit {
@@ -68,8 +68,8 @@ func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []J
 	}
 }
 
-// NoJobs says why no job runs at this station, whatever its object; empty if jobs run.
-func (a *Admin) NoJobs() string {
+// DisabledReason says why no job runs at this station, whatever its object; empty if jobs run.
+func (a *Admin) DisabledReason() string {
 	switch {
 	case a.Disabled:
 		return "No job runs, and no request or mail leaves, since the station was started with no_jobs."
@@ -93,7 +93,7 @@ func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, erro
 		return l, err
 	}
 	running, ended := a.Scheduler.Runs(object)
-	l.Ends = ended
+	l.Ended = ended
 	for i := range l.Jobs {
 		j := &l.Jobs[i]
 		if at := slices.IndexFunc(running, func(r JobRun) bool { return r.Key == j.Key }); at >= 0 {
@@ -106,12 +106,12 @@ func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, erro
 
 // jobsOf reads the jobs of an object: those that wait, then those that failed permanently.
 func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList, err error) {
-	l.JobsOf = JobsOf{Object: info.Object, State: JobsWaiting}
+	l.Summary = Summary{Object: info.Object, State: JobsWaiting}
 	add := func(j *jobs.Job) {
 		if l.Jobs = append(l.Jobs, listed(j)); j.Error == "" {
 			return
 		}
-		l.State, l.Why = JobsFailing, title(j)+": "+j.Error
+		l.State, l.Reason = JobsFailing, title(j)+": "+j.Error
 	}
 	l.More, err = a.eachJob(ctx, storage.StateQuery{Object: info.Object, Prefix: jobs.Reserved, Limit: MaxListed}, func(j *jobs.Job) bool {
 		if !j.GaveUp {
@@ -137,9 +137,9 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 		add(j)
 	})
 	if stopped := a.InService(info.Object); stopped != nil {
-		l.State, l.Why, l.Next = JobsStopped, errs.From(stopped).Text(), time.Time{}
+		l.State, l.Reason, l.Next = JobsStopped, errs.From(stopped).Text(), time.Time{}
 	} else if info.Due == storage.Held {
-		l.State, l.Why, l.Next = JobsStopped, errs.From(errPaused(info.Object)).Text(), time.Time{}
+		l.State, l.Reason, l.Next = JobsStopped, errs.From(errPaused(info.Object)).Text(), time.Time{}
 	}
 	return l, err
 }
@@ -187,7 +187,7 @@ func (a *Admin) eachFailedJob(ctx context.Context, object id.Object, yield func(
 const shortPayload = 1 << 10
 
 func listed(j *jobs.Job) ListedJob {
-	l := ListedJob{State: JobWaiting, Key: j.RunKey(), Name: j.Name, Does: j.Does(), Due: j.Due, Failed: j.Failed, Error: j.Error}
+	l := ListedJob{State: JobWaiting, Key: j.RunKey(), Name: j.Name, Action: j.Does(), Due: j.Due, Failed: j.Failed, Error: j.Error}
 	if j.GaveUp {
 		l.State = JobFailed
 	}
@@ -200,15 +200,15 @@ func listed(j *jobs.Job) ListedJob {
 // ManageJob does with a job what people order. If it runs now, run says how it ended; that is nil if the job takes longer than a call may.
 func (a *Admin) ManageJob(ctx context.Context, order JobOrder) (run *JobRun, err error) {
 	runs := order.Action != CancelJob
-	if why := a.NoJobs(); why != "" && runs {
+	if why := a.DisabledReason(); why != "" && runs {
 		return nil, errs.New(errs.Conflict, "jobs_stopped", "%s", why)
 	}
 	began := time.Now()
-	j, err := a.Queue.ManageJob(ctx, order, func(j jobs.Job) bool { return a.Scheduler.Sends(order.Object, j) })
+	j, err := a.Queue.ManageJob(ctx, order, func(j jobs.Job) bool { return a.Scheduler.IsSending(order.Object, j) })
 	if err != nil || !runs {
 		return nil, err
 	}
-	a.Scheduler.Look(order.Object) // it may rest after jobs that could not run
+	a.Scheduler.Wake(order.Object) // it may rest after jobs that could not run
 	ctx, cancel := context.WithTimeout(ctx, a.Queue.Kernel.Limits.Time)
 	defer cancel()
 	if ended, ok := a.Scheduler.Await(ctx, order.Object, j.RunKey(), began); ok {
@@ -219,10 +219,10 @@ func (a *Admin) ManageJob(ctx context.Context, order JobOrder) (run *JobRun, err
 
 // RetryJobs runs all jobs of an object now that have failed, and says how many.
 func (a *Admin) RetryJobs(ctx context.Context, object id.Object, requestID string) (n int, err error) {
-	if why := a.NoJobs(); why != "" {
+	if why := a.DisabledReason(); why != "" {
 		return 0, errs.New(errs.Conflict, "jobs_stopped", "%s", why)
 	}
-	n, err = a.Queue.RetryJobs(ctx, object, requestID, func(j jobs.Job) bool { return a.Scheduler.Sends(object, j) })
-	a.Scheduler.Look(object) // it may rest after jobs that could not run
+	n, err = a.Queue.RetryJobs(ctx, object, requestID, func(j jobs.Job) bool { return a.Scheduler.IsSending(object, j) })
+	a.Scheduler.Wake(object) // it may rest after jobs that could not run
 	return n, err
 }

@@ -8,11 +8,11 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// JobsOf says in a few numbers what an object does by itself.
-type JobsOf struct {
+// Summary says in a few numbers what an object does by itself.
+type Summary struct {
 	Object  id.Object
 	State   JobsState
-	Why     string    // it fails, or does not act; may be empty
+	Reason  string    // it fails, or does not act; may be empty
 	Next    time.Time // when it acts next; zero for never, or if it does not act
 	Waiting int       // jobs, and schedules; up to MaxListed
 	Retried int       // of them those that have failed so far
@@ -34,10 +34,10 @@ const MaxListed = 1000
 
 // JobList is what an object does by itself, in detail.
 type JobList struct {
-	JobsOf
-	Jobs []ListedJob // those that failed permanently, then those that run, then those that wait, each in the order of time
-	More bool        // jobs wait that are not listed
-	Ends []JobRun    // the last ones at this station, the newest first
+	Summary
+	Jobs  []ListedJob // those that failed permanently, then those that run, then those that wait, each in the order of time
+	More  bool        // jobs wait that are not listed
+	Ended []JobRun    // the last ones at this station, the newest first
 }
 
 // JobState is what a job does.
@@ -58,7 +58,7 @@ type ListedJob struct {
 	State   JobState
 	Key     string // see Job.ID
 	Name    string
-	Does    string          // the function that it calls, or what it sends
+	Action  string          // the function that it calls, or what it sends
 	Due     time.Time       // or when it failed permanently
 	Failed  int             // attempts so far; of a schedule, times in a row
 	Error   string          // of the last attempt, or of the last time
@@ -69,10 +69,10 @@ type ListedJob struct {
 type JobRun struct {
 	Key       string // see Job.ID
 	Name      string
-	Does      string
+	Action    string
 	Due       time.Time
 	Attempt   int
-	Began     time.Time
+	Started   time.Time
 	Took      time.Duration
 	Error     string // why it failed; empty if it did not
 	RequestID string // that its log entries have

@@ -202,7 +202,7 @@ func (q Queue) ResumeJobs(ctx context.Context, object id.Object, requestID strin
 		return tx.Audit("jobs resumed", nil)
 	})
 	if err == nil && resumed {
-		q.Kernel.Jobs.Look(object)
+		q.Kernel.Jobs.Wake(object)
 	}
 	return resumed, err
 }

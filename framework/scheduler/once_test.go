@@ -104,7 +104,7 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 	d := kernel.New(kernel.Options{
 		Station:  station,
 		Store:    store,
-		Others:   w,
+		Peers:    w,
 		Clock:    hlc.NewClock(time.Now, 0),
 		Log:      log,
 		Limits:   kernel.DefaultLimits(),
@@ -117,7 +117,7 @@ func (w *twoStations) start(t *testing.T, station id.Station, program kernel.Pro
 	}
 	var running sync.WaitGroup
 	running.Go(func() {
-		s.Run(t.Context(), scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, Here: func(id.Object) bool { return true }, Log: log})
+		s.Run(t.Context(), scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, IsHome: func(id.Object) bool { return true }, Log: log})
 	})
 	t.Cleanup(func() {
 		running.Wait()

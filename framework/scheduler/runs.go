@@ -41,12 +41,12 @@ func newRuns() *runs {
 	return &runs{running: map[id.Object][]*run{}, ended: map[id.Object][]*list.Element{}, all: list.New(), news: make(chan struct{})}
 }
 
-func (r *run) size() int { return runSize + len(r.Key) + len(r.Name) + len(r.Does) + len(r.Error) }
+func (r *run) size() int { return runSize + len(r.Key) + len(r.Name) + len(r.Action) + len(r.Error) }
 
-// begin notes that a job begins; end or drop must follow.
-func (r *runs) begin(object id.Object, j *jobs.Job, requestID string, sends bool) *run {
+// start notes that a job begins; end or drop must follow.
+func (r *runs) start(object id.Object, j *jobs.Job, requestID string, sends bool) *run {
 	one := &run{object: object, sends: sends, JobRun: JobRun{
-		Key: j.RunKey(), Name: j.Name, Does: textutil.Clip(j.Does(), errorSize), Due: j.Due, Attempt: j.Attempt(), Began: time.Now(), RequestID: requestID,
+		Key: j.RunKey(), Name: j.Name, Action: textutil.Clip(j.Does(), errorSize), Due: j.Due, Attempt: j.Attempt(), Started: time.Now(), RequestID: requestID,
 	}}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -62,15 +62,15 @@ func (r *runs) drop(one *run) {
 	}
 }
 
-// end notes how a job has ended. It was no run if the job did not begin.
-func (r *runs) end(one *run, began bool, err error) {
+// finish notes how a job has ended. It was no run if the job did not begin.
+func (r *runs) finish(one *run, began bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.drop(one)
 	if !began {
 		return
 	}
-	one.Took = time.Since(one.Began)
+	one.Took = time.Since(one.Started)
 	if err != nil {
 		one.Error = textutil.Clip(errs.From(err).Text(), errorSize)
 	}
@@ -117,11 +117,11 @@ const finishTime = 10 * time.Second
 func (s *Scheduler) Finishing(object id.Object) bool {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
-	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return time.Since(one.Began) < finishTime })
+	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return time.Since(one.Started) < finishTime })
 }
 
-// Sends reports whether something is just being sent for a job.
-func (s *Scheduler) Sends(object id.Object, j jobs.Job) bool {
+// IsSending reports whether something is just being sent for a job.
+func (s *Scheduler) IsSending(object id.Object, j jobs.Job) bool {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
 	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return one.sends && one.Key == j.RunKey() })
@@ -135,7 +135,7 @@ func (s *Scheduler) Await(ctx context.Context, object id.Object, key string, sin
 		s.runs.mu.Unlock()
 		_, all := s.Runs(object)
 		for _, one := range all {
-			if one.Key == key && one.Began.After(since) {
+			if one.Key == key && one.Started.After(since) {
 				return one, true
 			}
 		}

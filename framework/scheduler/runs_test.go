@@ -16,7 +16,7 @@ func TestRuns(t *testing.T) {
 	s := New()
 	run := func(object id.Object, n int, why string) {
 		j := jobs.Job{Name: fmt.Sprint(n), ID: fmt.Sprint(n), Due: time.Now()}
-		s.runs.end(s.runs.begin(object, &j, "r", false), true, errs.New(errs.Script, "", "%s", why))
+		s.runs.finish(s.runs.start(object, &j, "r", false), true, errs.New(errs.Script, "", "%s", why))
 	}
 	for n := range keptRuns + 5 {
 		run("a", n, "no")
@@ -40,12 +40,12 @@ func TestRuns(t *testing.T) {
 	}
 
 	j := jobs.Job{Name: "mail", ID: "m"}
-	now := s.runs.begin("c", &j, "r", true)
-	if running, _ := s.Runs("c"); len(running) != 1 || !s.Sends("c", j) || s.Sends("c", jobs.Job{ID: "other"}) {
+	now := s.runs.start("c", &j, "r", true)
+	if running, _ := s.Runs("c"); len(running) != 1 || !s.IsSending("c", j) || s.IsSending("c", jobs.Job{ID: "other"}) {
 		t.Errorf("running: %+v", running)
 	}
-	s.runs.end(now, false, nil)
-	if running, ended := s.Runs("c"); len(running)+len(ended) > 0 || s.Sends("c", j) {
+	s.runs.finish(now, false, nil)
+	if running, ended := s.Runs("c"); len(running)+len(ended) > 0 || s.IsSending("c", j) {
 		t.Errorf("a job that did not begin stays as %+v %+v", running, ended)
 	}
 }

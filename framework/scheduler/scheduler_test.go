@@ -74,7 +74,7 @@ func (m *machine) start(objects ...id.Object) *run {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		s.Run(ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: r.dispatch}, Store: r, Here: m.isHome, Notes: m.notes, Log: log})
+		s.Run(ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: r.dispatch}, Store: r, IsHome: m.isHome, RunningJobsFile: m.notes, Log: log})
 	}()
 	r.stop = func() {
 		cancel()

@@ -108,7 +108,7 @@ func act(t *testing.T, source string, sender scheduler.Sender) acting {
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
-		s.Run(ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, Here: func(id.Object) bool { return true }, Outgoing: sender, Notes: filepath.Join(t.TempDir(), "notes"), Log: log, Grace: time.Second})
+		s.Run(ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: d}, Store: store, IsHome: func(id.Object) bool { return true }, Outgoing: sender, RunningJobsFile: filepath.Join(t.TempDir(), "notes"), Log: log, Grace: time.Second})
 	}()
 	stop := func() {
 		cancel()

@@ -123,21 +123,21 @@ func (s *Server) Close() {
 func (s *Server) createKernel(boot storage.Boot) {
 	s.Monitor = observe.NewMonitor(func(object id.Object) string { return s.Sources.PathOf(object) })
 	o := kernel.Options{
-		Station:  s.config.Station,
-		Store:    s.store,
-		Clock:    hlc.NewClock(time.Now, boot.High),
-		Log:      s.log,
-		Limits:   kernel.DefaultLimits(),
-		Boot:     boot.Number,
-		Observer: s.Monitor,
-		Long:     s.tuner.Needed,
-		Jobs:     s.scheduler,
-		Outgoing: s.outgoing,
+		Station:      s.config.Station,
+		Store:        s.store,
+		Clock:        hlc.NewClock(time.Now, boot.High),
+		Log:          s.log,
+		Limits:       kernel.DefaultLimits(),
+		Boot:         boot.Number,
+		Observer:     s.Monitor,
+		OnSlowScript: s.tuner.Needed,
+		Jobs:         s.scheduler,
+		Outgoing:     s.outgoing,
 	}
 	if s.config.node != nil {
-		o.Others = s.config.node
-		o.Begin = func(ctx context.Context, object id.Object) error { return s.member.Replicator.StartEpoch(ctx, object) }
-		o.Committed = func(commits []storage.Commit) { s.member.Replicator.Committed(commits) }
+		o.Peers = s.config.node
+		o.StartEpoch = func(ctx context.Context, object id.Object) error { return s.member.Replicator.StartEpoch(ctx, object) }
+		o.Replicate = func(commits []storage.Commit) { s.member.Replicator.Committed(commits) }
 	}
 	s.Kernel = kernel.New(o)
 	s.budget.OnFull(s.Kernel.Shed)
@@ -240,13 +240,13 @@ func (s *Server) startJobs(ctx context.Context) {
 	o := scheduler.Options{
 		Queue:    s.Jobs.Queue,
 		Store:    s.store,
-		Here:     s.Cluster.IsHome,
+		IsHome:   s.Cluster.IsHome,
 		Outgoing: s.outgoing,
 		Log:      s.log,
 		Grace:    settleTime / 2,
 	}
 	if s.config.Data != "" {
-		o.Notes = filepath.Join(s.config.Data, "running-jobs")
+		o.RunningJobsFile = filepath.Join(s.config.Data, "running-jobs")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})

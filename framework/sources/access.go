@@ -97,7 +97,7 @@ func (o *Manager) errorPage(ctx context.Context, script *Script, caller id.Calle
 func (o *Manager) CallerError(err error, c model.Call) error {
 	e := *errs.From(err)
 	level := slog.LevelDebug // what the caller did, or what the supervisor says once for all calls
-	if kernel.Grave(&e) {
+	if kernel.IsUnexpected(&e) {
 		level = slog.LevelWarn
 	}
 	if model.QuotesPath(&e) {

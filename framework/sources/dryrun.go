@@ -36,7 +36,7 @@ func maxDryRuns() int { return max(1, runtime.GOMAXPROCS(0)/2) }
 
 // DryRun runs a call without changing anything. The call's own error is in the result. Errors: errs.Source for a draft that could
 // not be saved; errs.NotFound and errs.Invalid for a job that cannot run; those of Options.RecordedCall.
-func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.Tried, error) {
+func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, error) {
 	select {
 	case o.dryRuns <- struct{}{}:
 		defer func() { <-o.dryRuns }()
@@ -45,10 +45,10 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.Tried, error) {
 		e.RetryAfter = time.Second
 		return nil, e
 	}
-	run := kernel.Trial{Call: t.Call, Job: t.Job}
+	run := kernel.DryRun{Call: t.Call, Job: t.Job}
 	if t.Replay != "" {
 		var err error
-		if run.Call, run.Answers, err = o.RecordedCall(t.Call.Object, t.Replay); err != nil {
+		if run.Call, run.Memo, err = o.RecordedCall(t.Call.Object, t.Replay); err != nil {
 			return nil, err
 		}
 		run.Call.RequestID = t.Call.RequestID
@@ -62,9 +62,9 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.Tried, error) {
 		run.Draft = runs.Script
 	}
 	for i := range t.Replies {
-		run.Replies = append(run.Replies, replyResponse(&t.Replies[i]))
+		run.Responses = append(run.Responses, replyResponse(&t.Replies[i]))
 	}
-	tried := &model.Tried{Call: run.Call, Version: runs.Version}
+	tried := &model.DryRunResult{Call: run.Call, Version: runs.Version}
 	if tried.Err = o.admitDryRun(ctx, &run, runs.Script); tried.Err == nil {
 		tried = o.Kernel.Try(ctx, run)
 	}
@@ -95,7 +95,7 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.Tried, error) {
 }
 
 // admitDryRun is Admit for a dry run, whose script may be a draft.
-func (o *Manager) admitDryRun(ctx context.Context, t *kernel.Trial, draft *Script) error {
+func (o *Manager) admitDryRun(ctx context.Context, t *kernel.DryRun, draft *Script) error {
 	c := &t.Call
 	switch {
 	case !c.Visitor:

@@ -82,7 +82,7 @@ func (o *Manager) logToObject(ctx context.Context, object id.Object, level stora
 	if err != nil {
 		return err
 	}
-	return o.Kernel.Note(ctx, object, level, message, text)
+	return o.Kernel.AppendLog(ctx, object, level, message, text)
 }
 
 // reportError notes what is wrong with an object's file, and says it once: in the station's log, and in the

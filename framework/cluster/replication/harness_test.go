@@ -144,8 +144,8 @@ func (n *network) join(name id.Station) *station {
 	}
 	s.Dispatcher = kernel.New(kernel.Options{
 		Station: name, Store: s.disk, Clock: hlc.NewClock(n.now, boot.High), Log: log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
-		Begin:     func(ctx context.Context, object id.Object) error { return s.Replicator.StartEpoch(ctx, object) },
-		Committed: func(c []storage.Commit) { s.Replicator.Committed(c) },
+		StartEpoch: func(ctx context.Context, object id.Object) error { return s.Replicator.StartEpoch(ctx, object) },
+		Replicate:  func(c []storage.Commit) { s.Replicator.Committed(c) },
 	})
 	s.Replicator = replication.New(replication.Options{
 		Station: name, Folder: filepath.Join(n.t.TempDir(), "conflicts"), Registry: s.registry, Dispatch: s.Dispatcher, Store: s.disk, Peers: s, Log: log,

@@ -38,7 +38,7 @@ func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (
 	if q.Since.Position > 0 {
 		tip, err := c.Dispatch.Tip(ctx, q.Object)
 		if err != nil || !tip.Replica().Contains(q.Since.CommitID()) {
-			return kernel.Part{To: tip, Parted: true}, err
+			return kernel.Part{To: tip, Diverged: true}, err
 		}
 	}
 	return c.Dispatch.Part(ctx, q.Object, q.Since, maxPartBytes)
@@ -76,15 +76,15 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 		if p, err = c.requestPart(ctx, from, object, tip); err != nil {
 			break
 		}
-		if p.Parted && p.To.Incarnation != incarnation {
+		if p.Diverged && p.To.Incarnation != incarnation {
 			return errOtherIncarnation(object)
 		}
-		if p.Parted {
+		if p.Diverged {
 			err = c.saveDiverged(ctx, object, from, tip, p.To)
 			tip, replace, staged.includes = lineage.Tip{}, true, p.To.CommitID()
 			continue
 		}
-		if p.Large && tip.Position > 0 || tip.Misses(p.Forgotten) { // too much has changed for one commit, or it is not known what
+		if p.More && tip.Position > 0 || tip.Misses(p.Forgotten) { // too much has changed for one commit, or it is not known what
 			tip, replace = lineage.Tip{}, staged.replaces.Position > 0
 			staged.clear()
 			if !replace {
@@ -93,7 +93,7 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 			continue
 		}
 		commit := storage.Commit{Object: object, State: p.State, Entries: p.Entries, Stamp: hlc.Stamp{Time: p.To.Stamp, Station: from}}
-		if !p.Large {
+		if !p.More {
 			if p.To.Incarnation != incarnation {
 				return errOtherIncarnation(object)
 			}
@@ -105,7 +105,7 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 		switch {
 		case !replace:
 			err = c.storePart(ctx, epoch, tip.CommitID(), commit)
-		case p.Large:
+		case p.More:
 			err = staged.stage(c.Folder, commit)
 		default:
 			err = c.install(ctx, epoch, &staged, commit)
@@ -115,7 +115,7 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 			break
 		}
 		c.countSynced(&commit)
-		if !p.Large {
+		if !p.More {
 			break
 		}
 		tip = p.To

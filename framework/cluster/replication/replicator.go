@@ -40,7 +40,7 @@ type Dispatch interface {
 	Open(object id.Object, epoch uint64)
 	Yield(ctx context.Context, object id.Object) (lineage.Tip, error)
 	Tip(ctx context.Context, object id.Object) (lineage.Tip, error)
-	Store(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error
+	ApplyCommit(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error
 	Part(ctx context.Context, object id.Object, since lineage.Tip, limit int) (kernel.Part, error)
 	Reset(ctx context.Context, object id.Object) error
 	Join(ctx context.Context, object id.Object, b kernel.Branch) (joined bool, err error)

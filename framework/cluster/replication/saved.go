@@ -209,7 +209,7 @@ func (c *Replicator) unlogged(ctx context.Context, object id.Object, shared line
 		for i := range p.Entries {
 			logged[p.Entries[i].ID] = true
 		}
-		since, more = p.To, p.Large
+		since, more = p.To, p.More
 	}
 	return slices.DeleteFunc(slices.Clone(entries), func(e storage.Entry) bool { return logged[e.ID] }), err
 }
@@ -238,7 +238,7 @@ func (c *Replicator) readBranch(ctx context.Context, b Branch, since lineage.Tip
 			state[change.Key] = change
 		}
 		content.Entries = append(content.Entries, p.Entries...)
-		if at = p.To; p.Large {
+		if at = p.To; p.More {
 			continue
 		}
 		content.Forgotten = p.Forgotten

@@ -106,7 +106,7 @@ func (c *Replicator) isLate(object id.Object, at lineage.Position, yielded uint6
 
 // write appends a commit to the replica. The caller holds the writing lock.
 func (c *Replicator) write(ctx context.Context, object id.Object, before lineage.CommitID, commit storage.Commit) error {
-	if err := c.Dispatch.Store(ctx, object, before, commit); err != nil {
+	if err := c.Dispatch.ApplyCommit(ctx, object, before, commit); err != nil {
 		return err
 	}
 	c.mu.Lock()

@@ -43,7 +43,7 @@ func (d told) Part(ctx context.Context, object id.Object, since lineage.Tip, mos
 	return p, err
 }
 
-func (d told) Store(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error {
+func (d told) ApplyCommit(ctx context.Context, object id.Object, before lineage.CommitID, c storage.Commit) error {
 	if d.plant == plantRuns && before.Position != 0 {
 		tip, err := d.Dispatcher.Tip(ctx, object)
 		if err != nil {
@@ -51,7 +51,7 @@ func (d told) Store(ctx context.Context, object id.Object, before lineage.Commit
 		}
 		before.Session = tip.CommitID().Session
 	}
-	return d.Dispatcher.Store(ctx, object, before, c)
+	return d.Dispatcher.ApplyCommit(ctx, object, before, c)
 }
 
 func (d disk) Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error) {

@@ -120,11 +120,11 @@ func (s *station) start() {
 	acts := scheduler.New()
 	r.dispatch = kernel.New(kernel.Options{
 		Station: s.name, Store: disk{r.storage, r}, Log: log, Limits: kernel.DefaultLimits(), Boot: boot.Number,
-		Clock:  hlc.NewClock(func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) }, boot.High),
-		Begin:  r.begin,
-		Jobs:   acts,
-		Chance: func() uint64 { return uint64(s.chance(1<<30, "run %s", s.name)) << 34 },
-		Committed: func(all []storage.Commit) {
+		Clock:      hlc.NewClock(func() time.Time { return time.Now().Add(time.Duration(s.clock.Load())) }, boot.High),
+		StartEpoch: r.begin,
+		Jobs:       acts,
+		Rand:       func() uint64 { return uint64(s.chance(1<<30, "run %s", s.name)) << 34 },
+		Replicate: func(all []storage.Commit) {
 			for i := range all {
 				r.hide(&all[i].Runs)
 			}
@@ -140,7 +140,7 @@ func (s *station) start() {
 	s.connect()
 	r.tasks.Go(func() { r.registry.Run(r.ctx) })
 	r.tasks.Go(func() {
-		acts.Run(r.ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: r.dispatch}, Store: disk{r.storage, r}, Here: r.isHome, Log: log})
+		acts.Run(r.ctx, scheduler.Options{Queue: scheduler.Queue{Kernel: r.dispatch}, Store: disk{r.storage, r}, IsHome: r.isHome, Log: log})
 	})
 	r.tasks.Go(func() {
 		if err := r.copies.Run(r.ctx); err != nil && s.now() == r { // else its storage is gone

@@ -119,7 +119,7 @@ func scheduleCancel(L *lua.LState) int {
 
 // jobPayload gives the argument of a job's function: its payload, the answer to its request, or an empty table.
 func (s *Session) jobPayload(L *lua.LState) (lua.LValue, error) {
-	if s.Request.Call.Job.Answer {
+	if s.Request.Call.Job.HasResponse {
 		var r outgoing.Response
 		if err := json.Unmarshal(s.Request.Call.Body, &r); err != nil {
 			return nil, err

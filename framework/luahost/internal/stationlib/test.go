@@ -158,7 +158,7 @@ func (s *Session) rehearse(L *lua.LState, j *jobs.Job) {
 	s.parts = nil
 	s.Request.Call = model.Call{
 		Object: call.Object, Method: model.JobMethod, RequestID: call.RequestID, Body: j.Argument(),
-		Job: &model.Job{ID: j.RunKey(), Name: j.Name, Run: j.Run, Due: j.Planned(), Attempt: 1, Answer: j.Answer != nil},
+		Job: &model.Job{ID: j.RunKey(), Name: j.Name, Run: j.Run, Due: j.Planned(), Attempt: 1, HasResponse: j.Answer != nil},
 	}
 	engine.Check(L, s.RunJob(L))
 }

@@ -22,19 +22,19 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Trial is a call that is made on copies.
-type Trial struct {
-	Call    model.Call          // of a job the Object and the RequestID
-	Job     string              // the name of a job that runs as if it were due; empty for Call
-	Draft   Program             // runs in place of the object's; nil for that
-	Answers model.Memo          // that the call got when it was made for real; do not count if there are Replies
-	Replies []outgoing.Response // that the script's requests get, in their order
+// DryRun is a call that is made on copies.
+type DryRun struct {
+	Call      model.Call          // of a job the Object and the RequestID
+	Job       string              // the name of a job that runs as if it were due; empty for Call
+	Draft     Program             // runs in place of the object's; nil for that
+	Memo      model.Memo          // that the call got when it was made for real; do not count if there are Replies
+	Responses []outgoing.Response // that the script's requests get, in their order
 }
 
 // Try makes a call that changes nothing. It runs in a Dispatcher of its own, on a storage that keeps commits in memory. So it
 // does all that a real call does, and other calls do not wait for it. The objects that it calls are copied, too, when they
 // are first called.
-func (d *Dispatcher) Try(ctx context.Context, t Trial) *model.Tried {
+func (d *Dispatcher) Try(ctx context.Context, t DryRun) *model.DryRunResult {
 	tried := d.try(ctx, t, false)
 	for again := 3; again > 0 && tried.Err != nil && errs.From(tried.Err).CodeOf() == fileReplaced; again-- {
 		tried = d.try(ctx, t, true)
@@ -43,38 +43,38 @@ func (d *Dispatcher) Try(ctx context.Context, t Trial) *model.Tried {
 }
 
 // try makes one attempt. Few scripts need files, so only the second one copies their list together with the state.
-func (d *Dispatcher) try(ctx context.Context, t Trial, files bool) *model.Tried {
-	p := newTrial(ctx, d, t.Replies)
+func (d *Dispatcher) try(ctx context.Context, t DryRun, files bool) *model.DryRunResult {
+	p := newDryRun(ctx, d, t.Responses)
 	p.files = files
-	t.Answers = t.Answers.Clone()
-	if len(t.Replies) > 0 {
-		t.Answers = model.Memo{}
+	t.Memo = t.Memo.Clone()
+	if len(t.Responses) > 0 {
+		t.Memo = model.Memo{}
 	}
 	if t.Draft != nil {
-		p.runs.Serve(t.Call.Object, Source{Version: p.versionOf(t.Call.Object) + 1, Program: t.Draft})
+		p.kernel.Serve(t.Call.Object, Source{Version: p.versionOf(t.Call.Object) + 1, Program: t.Draft})
 	}
 	if t.Job != "" {
 		var err error
 		if t.Call, err = p.jobCall(ctx, &t); err != nil {
-			p.end()
-			return &model.Tried{Call: t.Call, Err: err}
+			p.close()
+			return &model.DryRunResult{Call: t.Call, Err: err}
 		}
 	}
 	began := time.Now()
-	task := &task{call: &t.Call, ctx: ctx, due: callDeadline(began, t.Call.Deadline, d.Limits), answers: t.Answers}
-	result, err := p.runs.invoke(task)
+	task := &task{call: &t.Call, ctx: ctx, deadline: callDeadline(began, t.Call.Deadline, d.Limits), memo: t.Memo}
+	result, err := p.kernel.invoke(task)
 	took := time.Since(began)
-	p.end()
-	tried := &model.Tried{Call: t.Call, Version: task.source.Version, Result: result, Err: err, Took: took - p.copied, Open: p.open}
+	p.close()
+	tried := &model.DryRunResult{Call: t.Call, Version: task.source.Version, Result: result, Err: err, Took: took - p.copyTime, Open: p.open}
 	p.report(tried)
 	return tried
 }
 
 // jobCall gives the call that runs a job, be it one that waits or that has failed permanently. Errors: errs.NotFound; errs.Invalid for one
 // that calls no function.
-func (t *trial) jobCall(ctx context.Context, of *Trial) (model.Call, error) {
+func (t *dryRun) jobCall(ctx context.Context, of *DryRun) (model.Call, error) {
 	var found *jobs.Job
-	err := t.runs.Update(ctx, of.Call.Object, "", func(ctx context.Context, tx Tx) error {
+	err := t.kernel.Update(ctx, of.Call.Object, "", func(ctx context.Context, tx Tx) error {
 		err := tx.PlanSchedules(ctx) // a draft may have other schedules
 		for j := range tx.Jobs().All() {
 			if j.Name == of.Job || j.Does() == of.Job {
@@ -93,48 +93,48 @@ func (t *trial) jobCall(ctx context.Context, of *Trial) (model.Call, error) {
 		return of.Call, errs.New(errs.Invalid, "job_not_a_function",
 			"The job %q only sends a request or an email, which a dry run cannot do.", textutil.Clip(of.Job, 64))
 	}
-	t.ran = found.Key()
+	t.jobKey = found.Key()
 	return model.JobCall(of.Call.Object, of.Call.RequestID, found, func() {}), nil
 }
 
-// trial is the storage of a Dispatcher that tries a call. It reads what the station's own has, and keeps in memory what is committed.
-type trial struct {
+// dryRun is the storage of a Dispatcher that tries a call. It reads what the station's own has, and keeps in memory what is committed.
+type dryRun struct {
 	Store
-	ctx   context.Context // of who tries: nobody else wants the answer
-	of    *Dispatcher     // whose objects are copied
-	runs  *Dispatcher     // that tries
-	files bool            // the copies have the list of files
+	ctx     context.Context // of who tries: nobody else wants the answer
+	station *Dispatcher     // whose objects are copied
+	kernel  *Dispatcher     // that tries
+	files   bool            // the copies have the list of files
 
-	mu      sync.Mutex
-	before  map[id.Object]*live // as the objects were
-	copied  time.Duration       // that the copies took
-	commits []storage.Commit
-	bytes   int
-	uploads map[string][]byte   // that the scripts have made
-	replies []outgoing.Response // that are left
-	asks    *outgoing.Request   // for which there was none
-	ran     string              // the key of the job that is tried; empty without one
-	failed  error               // the trial itself did, whatever the script makes of that
+	mu             sync.Mutex
+	before         map[id.Object]*live // as the objects were
+	copyTime       time.Duration       // that the copies took
+	commits        []storage.Commit
+	bytes          int
+	uploads        map[string][]byte   // that the scripts have made
+	responses      []outgoing.Response // that are left
+	pendingRequest *outgoing.Request   // for which there was none
+	jobKey         string              // the key of the job that is tried; empty without one
+	failed         error               // the trial itself did, whatever the script makes of that
 }
 
-func newTrial(ctx context.Context, d *Dispatcher, replies []outgoing.Response) *trial {
+func newDryRun(ctx context.Context, d *Dispatcher, replies []outgoing.Response) *dryRun {
 	limits := d.Limits
 	limits.Warm = math.MaxInt // what became cold would lose its changes
-	t := &trial{Store: d.Options.Store, ctx: ctx, of: d, replies: replies, before: map[id.Object]*live{}, uploads: map[string][]byte{}}
-	t.runs = New(Options{
+	t := &dryRun{Store: d.Store, ctx: ctx, station: d, responses: replies, before: map[id.Object]*live{}, uploads: map[string][]byte{}}
+	t.kernel = New(Options{
 		Station: d.Station, Store: t, Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: limits,
-		Boot: d.Options.Boot, Long: d.Long, Outgoing: t,
+		Boot: d.Options.Boot, OnSlowScript: d.OnSlowScript, Outgoing: t,
 	})
-	t.runs.trial, t.runs.slots = t, d.slots
+	t.kernel.dryRun, t.kernel.slots = t, d.slots
 	d.mu.Lock() // a copy changes the original, too
-	t.runs.served = *d.served.Copy()
+	t.kernel.served = *d.served.Copy()
 	d.mu.Unlock()
 	return t
 }
 
 // versionOf gives the version that an object runs; 0 if there is none.
-func (t *trial) versionOf(name id.Object) uint64 {
-	o, _ := t.of.lookUp(name)
+func (t *dryRun) versionOf(name id.Object) uint64 {
+	o, _ := t.station.lookUp(name)
 	if o == nil {
 		return 0
 	}
@@ -144,15 +144,15 @@ func (t *trial) versionOf(name id.Object) uint64 {
 }
 
 // adopt gives a mailbox for an object of the station; nil if it has none.
-func (t *trial) adopt(name id.Object) *object {
-	o, _ := t.of.lookUp(name)
+func (t *dryRun) adopt(name id.Object) *object {
+	o, _ := t.station.lookUp(name)
 	if o == nil {
 		return nil
 	}
 	o.mu.Lock()
 	source := o.source
 	o.mu.Unlock()
-	own := t.runs.ensure(name)
+	own := t.kernel.ensure(name)
 	own.mu.Lock()
 	defer own.mu.Unlock()
 	own.source = source
@@ -160,7 +160,7 @@ func (t *trial) adopt(name id.Object) *object {
 }
 
 // copy gives the state of an object between two of its calls. A cold one stays cold.
-func (t *trial) copy(name id.Object) (*live, error) {
+func (t *dryRun) copy(name id.Object) (*live, error) {
 	began := time.Now()
 	if err := t.roomForObject(); err != nil {
 		return nil, err
@@ -177,24 +177,24 @@ func (t *trial) copy(name id.Object) (*live, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.state.gone = map[string]hlc.Stamp{} // which the original has still
+	l.state.tombstones = map[string]hlc.Stamp{} // which the original has still
 	if l.files != nil {
-		l.files.gone = map[string]hlc.Stamp{}
+		l.files.tombstones = map[string]hlc.Stamp{}
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.before[name] = l.copy()
-	t.copied += time.Since(began)
+	t.copyTime += time.Since(began)
 	return l, nil
 }
 
 // copyWarm gives what is in memory; nil if nothing is.
-func (t *trial) copyWarm(name id.Object) (l *live, err error) {
-	o, _ := t.of.lookUp(name)
+func (t *dryRun) copyWarm(name id.Object) (l *live, err error) {
+	o, _ := t.station.lookUp(name)
 	if o == nil {
 		return nil, nil
 	}
-	err = o.between(t.ctx, t.of.Limits.Time, &task{rank: own, looks: true, work: func(ctx context.Context, o *object) (*pending, error) {
+	err = o.between(t.ctx, t.station.Limits.Time, &task{rank: rankInternal, memoryOnly: true, work: func(ctx context.Context, o *object) (*pending, error) {
 		if o.live == nil {
 			return o.latest, nil
 		}
@@ -210,22 +210,22 @@ func (t *trial) copyWarm(name id.Object) (l *live, err error) {
 }
 
 // copyCold gives what storage has.
-func (t *trial) copyCold(name id.Object) (*live, error) {
+func (t *dryRun) copyCold(name id.Object) (*live, error) {
 	stored, err := t.Store.Load(t.ctx, name)
 	if err != nil {
 		return nil, err
 	}
 	l := newLive(stored)
 	if t.files {
-		l.files, err = (&object{d: t.of, id: name}).loadFiles(t.ctx)
+		l.files, err = (&object{d: t.station, id: name}).loadFiles(t.ctx)
 	}
 	return l, err
 }
 
 // roomForObject says why a trial cannot copy one more object: all that it has called stay warm.
-func (t *trial) roomForObject() error {
-	limit := t.of.Limits.Warm
-	if t.runs.Load().Warm <= limit {
+func (t *dryRun) roomForObject() error {
+	limit := t.station.Limits.Warm
+	if t.kernel.Load().Warm <= limit {
 		return nil
 	}
 	t.mu.Lock()
@@ -234,13 +234,13 @@ func (t *trial) roomForObject() error {
 	return t.failed
 }
 
-// maxTrialBytes is what a trial may write in all.
-const maxTrialBytes = 64 << 20
+// maxDryRunBytes is what a trial may write in all.
+const maxDryRunBytes = 64 << 20
 
-// hold takes room for so many bytes. The caller holds t.mu.
-func (t *trial) hold(size int) error {
-	if t.bytes+size > maxTrialBytes {
-		t.failed = errs.New(errs.Limit, "dry_run_limit", "A dry run may write at most %d MiB.", maxTrialBytes>>20)
+// reserve takes room for so many bytes. The caller holds t.mu.
+func (t *dryRun) reserve(size int) error {
+	if t.bytes+size > maxDryRunBytes {
+		t.failed = errs.New(errs.Limit, "dry_run_limit", "A dry run may write at most %d MiB.", maxDryRunBytes>>20)
 		return t.failed
 	}
 	t.bytes += size
@@ -251,15 +251,15 @@ func (t *trial) hold(size int) error {
 const fileReplaced = "file_replaced"
 
 // otherFile is the error of whoever finds another content of a file than the object has.
-func (t *trial) otherFile(name string) error {
+func (t *dryRun) otherFile(name string) error {
 	if t == nil {
 		return errs.New(errs.Corrupt, "", "The storage has another file %q than the object.", name)
 	}
-	return t.anew("Another call has replaced the file %q during the dry run; try again.", name)
+	return t.restart("Another call has replaced the file %q during the dry run; try again.", name)
 }
 
-// anew ends this attempt, so that the trial begins again.
-func (t *trial) anew(format string, args ...any) error {
+// restart ends this attempt, so that the trial begins again.
+func (t *dryRun) restart(format string, args ...any) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.failed = errs.New(errs.Unavailable, fileReplaced, format, args...)
@@ -267,14 +267,14 @@ func (t *trial) anew(format string, args ...any) error {
 }
 
 // Up implements Store.
-func (t *trial) Up() bool { return true }
+func (t *dryRun) Up() bool { return true }
 
 // Begin implements Store.
-func (t *trial) Begin(commits []storage.Commit, done func([]error)) {
+func (t *dryRun) Begin(commits []storage.Commit, done func([]error)) {
 	results := make([]error, len(commits))
 	t.mu.Lock()
 	for i := range commits {
-		if results[i] = t.hold(sizeOf(&commits[i])); results[i] == nil {
+		if results[i] = t.reserve(sizeOf(&commits[i])); results[i] == nil {
 			t.commits = append(t.commits, commits[i])
 		}
 	}
@@ -283,15 +283,15 @@ func (t *trial) Begin(commits []storage.Commit, done func([]error)) {
 }
 
 // WriteFile implements Store.
-func (t *trial) WriteFile(_ context.Context, _ id.Object, r io.Reader) (storage.Upload, error) {
-	data, err := io.ReadAll(io.LimitReader(r, maxTrialBytes+1))
+func (t *dryRun) WriteFile(_ context.Context, _ id.Object, r io.Reader) (storage.Upload, error) {
+	data, err := io.ReadAll(io.LimitReader(r, maxDryRunBytes+1))
 	if err != nil {
 		return storage.Upload{}, err
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	u := storage.Upload{ID: fmt.Sprintf("trial-%d", len(t.uploads)), Size: int64(len(data)), Hash: storage.Hash(data)}
-	if err := t.hold(len(data)); err != nil {
+	if err := t.reserve(len(data)); err != nil {
 		return u, err
 	}
 	t.uploads[u.ID] = data
@@ -299,7 +299,7 @@ func (t *trial) WriteFile(_ context.Context, _ id.Object, r io.Reader) (storage.
 }
 
 // ReadUpload implements Store.
-func (t *trial) ReadUpload(ctx context.Context, object id.Object, upload string) (storage.Upload, io.ReadCloser, error) {
+func (t *dryRun) ReadUpload(ctx context.Context, object id.Object, upload string) (storage.Upload, io.ReadCloser, error) {
 	t.mu.Lock()
 	data, made := t.uploads[upload]
 	t.mu.Unlock()
@@ -310,16 +310,16 @@ func (t *trial) ReadUpload(ctx context.Context, object id.Object, upload string)
 }
 
 // DropUpload implements Store. Those that came with the call are dropped by who made them.
-func (t *trial) DropUpload(context.Context, id.Object, string) error { return nil }
+func (t *dryRun) DropUpload(context.Context, id.Object, string) error { return nil }
 
 // Files implements Store. It is asked if the copies have no lists of files, and begins the trial anew with them: a list that is read
 // later may not fit the state.
-func (t *trial) Files(context.Context, storage.FilesQuery) ([]storage.File, error) {
-	return nil, t.anew("The snapshots of this dry run have no files.")
+func (t *dryRun) Files(context.Context, storage.FilesQuery) ([]storage.File, error) {
+	return nil, t.restart("The snapshots of this dry run have no files.")
 }
 
 // ReadFile implements Store.
-func (t *trial) ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
+func (t *dryRun) ReadFile(ctx context.Context, object id.Object, name string, from int64) (storage.File, io.ReadCloser, error) {
 	t.mu.Lock()
 	f, changed := t.fileOf(object, name)
 	t.mu.Unlock()
@@ -337,7 +337,7 @@ func (t *trial) ReadFile(ctx context.Context, object id.Object, name string, fro
 }
 
 // fileOf gives the last change of a file. The caller holds t.mu.
-func (t *trial) fileOf(object id.Object, name string) (storage.FileChange, bool) {
+func (t *dryRun) fileOf(object id.Object, name string) (storage.FileChange, bool) {
 	for _, c := range slices.Backward(t.commits) {
 		for _, f := range c.Files {
 			if c.Object == object && f.Name == name {
@@ -349,33 +349,33 @@ func (t *trial) fileOf(object id.Object, name string) (storage.FileChange, bool)
 }
 
 // Do implements Options.Outgoing: nothing leaves.
-func (t *trial) Do(_ context.Context, r *outgoing.Request) outgoing.Response {
+func (t *dryRun) Do(_ context.Context, r *outgoing.Request) outgoing.Response {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.replies) == 0 {
-		t.asks = cmp.Or(t.asks, r)
+	if len(t.responses) == 0 {
+		t.pendingRequest = cmp.Or(t.pendingRequest, r)
 		return outgoing.Response{}
 	}
-	reply := t.replies[0]
-	t.replies, reply.URL = t.replies[1:], r.URL.String()
+	reply := t.responses[0]
+	t.responses, reply.URL = t.responses[1:], r.URL.String()
 	return reply
 }
 
-// over says why the trial is over; nil if it goes on.
-func (t *trial) over() error {
+// errPendingRequest says why the trial is over; nil if it goes on.
+func (t *dryRun) errPendingRequest() error {
 	if t == nil {
 		return nil
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.asks == nil {
+	if t.pendingRequest == nil {
 		return nil
 	}
 	return errs.New(errs.Conflict, "reply_needed",
-		"The script requests %s %s, but a dry run sends nothing. Supply a reply.", t.asks.Method, t.asks.URL.String())
+		"The script requests %s %s, but a dry run sends nothing. Supply a reply.", t.pendingRequest.Method, t.pendingRequest.URL.String())
 }
 
-func (t *trial) open(object id.Object, f *storage.File, from int64) (io.ReadCloser, error) {
+func (t *dryRun) open(object id.Object, f *storage.File, from int64) (io.ReadCloser, error) {
 	now, r, err := t.ReadFile(context.Background(), object, f.Name, from)
 	if err == nil && now.Hash != f.Hash {
 		_ = r.Close() // nothing was read
@@ -384,10 +384,10 @@ func (t *trial) open(object id.Object, f *storage.File, from int64) (io.ReadClos
 	return r, err
 }
 
-// end waits for what still runs, and closes all VMs.
-func (t *trial) end() {
-	_ = t.runs.Close(context.Background()) // which has no end
-	for _, o := range t.runs.objects {
+// close waits for what still runs, and closes all VMs.
+func (t *dryRun) close() {
+	_ = t.kernel.Close(context.Background()) // which has no end
+	for _, o := range t.kernel.objects {
 		o.mu.Lock()
 		o.dropVM()
 		o.changed() // which closes the others

@@ -12,21 +12,21 @@ import (
 )
 
 // report says what the calls have changed.
-func (t *trial) report(tried *model.Tried) {
+func (t *dryRun) report(tried *model.DryRunResult) {
 	if t.failed != nil { // what was changed before is lost
 		tried.Err = t.failed
 		return
 	}
-	if t.asks != nil {
-		tried.Asks = sending(t.asks)
+	if t.pendingRequest != nil {
+		tried.PendingRequest = outgoingRequest(t.pendingRequest)
 	}
-	r := report{Tried: tried, seen: map[change]bool{{object: tried.Call.Object, name: t.ran}: true}}
+	r := report{DryRunResult: tried, seen: map[change]bool{{object: tried.Call.Object, name: t.jobKey}: true}}
 	for i := range t.commits {
 		c := &t.commits[i]
-		was, is := t.before[c.Object], t.runs.objects[c.Object].live
+		was, is := t.before[c.Object], t.kernel.objects[c.Object].live
 		for _, e := range c.Entries {
 			if r.room(len(e.Message) + len(e.Fields)) {
-				tried.Log = append(tried.Log, model.TriedEntry{Object: c.Object, Entry: e})
+				tried.Log = append(tried.Log, model.DryRunEntry{Object: c.Object, Entry: e})
 			}
 		}
 		for _, s := range c.State {
@@ -34,7 +34,7 @@ func (t *trial) report(tried *model.Tried) {
 		}
 		for _, f := range c.Files {
 			if r.isNew(change{c.Object, f.Name, true}) && r.room(0) {
-				r.Files = append(r.Files, model.TriedFile{Object: c.Object, Name: f.Name, Before: was.fileNamed(f.Name), After: is.fileNamed(f.Name)})
+				r.Files = append(r.Files, model.FileDiff{Object: c.Object, Name: f.Name, Before: was.fileNamed(f.Name), After: is.fileNamed(f.Name)})
 			}
 		}
 	}
@@ -42,7 +42,7 @@ func (t *trial) report(tried *model.Tried) {
 
 // report gathers changes, each once.
 type report struct {
-	*model.Tried
+	*model.DryRunResult
 	seen  map[change]bool
 	n     int
 	bytes int
@@ -56,7 +56,7 @@ type change struct {
 
 // room reports whether a change of so many bytes is to be listed.
 func (r *report) room(size int) bool {
-	if r.n++; r.n > model.MaxTried || r.bytes+size > model.MaxTriedBytes {
+	if r.n++; r.n > model.MaxDryRunChanges || r.bytes+size > model.MaxDryRunBytes {
 		r.Omitted++
 		return false
 	}
@@ -84,17 +84,17 @@ func (r *report) key(object id.Object, key string, was, is *live) {
 	}
 	if j, isJob := jobs.Parse(key, value); isJob {
 		if r.room(len(value)) {
-			r.Jobs = append(r.Jobs, triedJob(object, &j, cancelled))
+			r.Jobs = append(r.Jobs, jobDiff(object, &j, cancelled))
 		}
 	} else if key >= jobs.End && r.room(len(before)+len(after)) {
-		r.State = append(r.State, model.TriedKey{Object: object, Key: key, Before: before, After: after})
+		r.State = append(r.State, model.KeyDiff{Object: object, Key: key, Before: before, After: after})
 	}
 }
 
-func triedJob(object id.Object, j *jobs.Job, cancelled bool) model.TriedJob {
-	t := model.TriedJob{Object: object, Cancelled: cancelled, Name: j.Name, Does: j.Does(), Due: j.Due, Payload: j.Payload}
+func jobDiff(object id.Object, j *jobs.Job, cancelled bool) model.JobDiff {
+	t := model.JobDiff{Object: object, Cancelled: cancelled, Name: j.Name, Action: j.Does(), Due: j.Due, Payload: j.Payload}
 	if j.Send != nil {
-		t.Sends = sending(j.Send)
+		t.Sends = outgoingRequest(j.Send)
 	}
 	if j.Mail != nil {
 		t.Mail, _ = json.Marshal(j.Mail) // it consists of texts
@@ -110,8 +110,8 @@ func (l *live) fileNamed(name string) *storage.File {
 	return &f.File
 }
 
-func sending(r *outgoing.Request) *model.Sending {
-	s := &model.Sending{Method: r.Method, URL: r.URL.String(), Body: r.Body.String()}
+func outgoingRequest(r *outgoing.Request) *model.OutgoingRequest {
+	s := &model.OutgoingRequest{Method: r.Method, URL: r.URL.String(), Body: r.Body.String()}
 	for _, f := range r.Header {
 		s.Header = append(s.Header, model.Field{Name: f.Name, Value: f.Value.String()})
 	}

@@ -28,7 +28,7 @@ type Branch struct {
 // alone. Jobs of the branch come to those of the home, but the home has gone on with the schedules. Errors are those of a call.
 func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined bool, err error) {
 	b.State = slices.DeleteFunc(slices.Clone(b.State), func(c storage.StateChange) bool { return jobs.IsSchedule(c.Key) })
-	err = d.onMailbox(ctx, name, task{rank: own, data: true, work: func(ctx context.Context, o *object) (*pending, error) {
+	err = d.onMailbox(ctx, name, task{rank: rankInternal, data: true, work: func(ctx context.Context, o *object) (*pending, error) {
 		own, err := o.touchedSince(ctx, b.Since)
 		if err != nil {
 			return o.latest, err
@@ -38,7 +38,7 @@ func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined
 		if joined {
 			tx.apply(b.State, b.Files)
 			for _, key := range o.live.jobs().Replaced(tx.Get) {
-				tx.drop(key)
+				tx.deleteJob(key)
 			}
 		}
 		return tx.save()

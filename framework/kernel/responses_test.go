@@ -15,7 +15,7 @@ import (
 func TestLargeAnswersWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		limits := kernel.DefaultLimits()
-		limits.Leaving, limits.VMs = 300_000, 2
+		limits.Responses, limits.VMs = 300_000, 2
 		s := newStation(t, limits, nil)
 		s.put(t, "large", `function GET() return string.rep("x", 100000) end`)
 		s.put(t, "small", counter)

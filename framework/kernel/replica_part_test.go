@@ -34,7 +34,7 @@ func TestCopiesEqual(t *testing.T) {
 		keep := rapid.SampledFrom([]int{1000, 0, -1000}).Draw(t, "deletions kept")
 		for _, m := range all {
 			m.put(t, object, changes)
-			m.Keep(keep, hlc.Time(rapid.IntRange(0, 20).Draw(t, "ms"))<<16)
+			m.SetRetention(keep, hlc.Time(rapid.IntRange(0, 20).Draw(t, "ms"))<<16)
 		}
 		home := all[0]
 		home.Open(object, epoch)
@@ -66,7 +66,7 @@ func TestCopiesEqual(t *testing.T) {
 					}
 					for _, m := range all {
 						if m != home && !hasBytes(&c) && rapid.Bool().Draw(t, "sent") && m.tip(t, object).Position == before.Position {
-							if err := m.Store(context.Background(), object, before.CommitID(), c); err != nil {
+							if err := m.ApplyCommit(context.Background(), object, before.CommitID(), c); err != nil {
 								t.Fatalf("Store: %v", err)
 							}
 						}
@@ -211,7 +211,7 @@ func TestJoin(t *testing.T) {
 			other.change(t, "o", c.branch, "2")
 			for _, m := range []*member{home, other} {
 				if m.Station == c.forgets {
-					m.Keep(-100, 0)
+					m.SetRetention(-100, 0)
 				}
 				m.change(t, "o", "entry", "")
 			}

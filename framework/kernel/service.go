@@ -11,20 +11,20 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// gate says whether an object takes calls, and other tasks that change its data.
-type gate int
+// serviceState says whether an object takes calls, and other tasks that change its data.
+type serviceState int
 
 const (
-	opened  gate = iota // always, on a station on its own
-	unbegun             // Options.Begin is asked first
-	yielded             // not before Open
+	stateOpen      serviceState = iota // always, on a station on its own
+	stateUnstarted                     // Options.Begin is asked first
+	stateYielded                       // not before Open
 )
 
-// errUnbegun is why an object takes no call yet.
-var errUnbegun = errs.New(errs.Unavailable, "object_moving",
+// errUnstarted is why an object takes no call yet.
+var errUnstarted = errs.New(errs.Unavailable, "object_moving",
 	"The object is being taken over by this station; nothing was changed. Try again shortly.")
 
-func moves(name id.Object) error {
+func errMoving(name id.Object) error {
 	return errs.New(errs.Unavailable, "object_moving",
 		"The object %q is moving to another station; nothing was changed. Try again shortly.", name)
 }
@@ -32,28 +32,28 @@ func moves(name id.Object) error {
 // isMoving reports whether a call was refused since another station runs the object, or soon will. Its calls are counted there.
 func isMoving(err error) bool { return err != nil && errs.From(err).CodeOf() == "object_moving" }
 
-// closed is why a gate that is not open lets nobody in. The caller holds o.mu.
-func (o *object) closed() error {
-	if o.gate == unbegun {
-		return errUnbegun
+// errNotOpen is why a gate that is not open lets nobody in. The caller holds o.mu.
+func (o *object) errNotOpen() error {
+	if o.state == stateUnstarted {
+		return errUnstarted
 	}
-	return moves(o.id)
+	return errMoving(o.id)
 }
 
 // awaitOpen has an object opened that refused a task since it was not begun. With nil the task can be
 // tried again.
 func (o *object) awaitOpen(t *task, refused error) error {
-	if !errors.Is(refused, errUnbegun) {
+	if !errors.Is(refused, errUnstarted) {
 		return refused
 	}
-	if o.d.Others != nil {
-		if home := o.d.Others.Home(o.id); home != "" && home != o.d.Station {
-			return moves(o.id)
+	if o.d.Peers != nil {
+		if home := o.d.Peers.Home(o.id); home != "" && home != o.d.Station {
+			return errMoving(o.id)
 		}
 	}
-	ctx, cancel := context.WithDeadline(t.ctx, t.due)
+	ctx, cancel := context.WithDeadline(t.ctx, t.deadline)
 	defer cancel()
-	return o.d.Begin(ctx, o.id)
+	return o.d.StartEpoch(ctx, o.id)
 }
 
 // Open lets the calls of an object run. What they change belongs to that epoch of its line.
@@ -61,21 +61,21 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	o := d.locked(name)
 	defer o.mu.Unlock()
 	o.epoch.Store(epoch)
-	if o.gate != opened {
-		o.opened.Add(1)
+	if o.state != stateOpen {
+		o.openings.Add(1)
 		if o.source.Program != nil && o.source.Program.HasSchedules() {
-			d.Jobs.Look(name)
+			d.Jobs.Wake(name)
 		}
 	}
-	o.gate = opened
+	o.state = stateOpen
 }
 
 // Yield stops an object for another station, and says how far it came. From now on its calls are
 // errs.Unavailable (object_moving), those that wait too, until Open is called. It returns once what
 // runs has ended and is durable, or else with an error when ctx ends; the object stays stopped then.
 func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, error) {
-	for _, t := range d.shut(name) {
-		t.err = moves(name)
+	for _, t := range d.closeMailbox(name) {
+		t.err = errMoving(name)
 		t.unlink()
 		close(t.ended)
 	}
@@ -85,11 +85,11 @@ func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, er
 	return d.Tip(ctx, name)
 }
 
-// shut closes an object's gate, and removes and returns the queued tasks that may write.
-func (d *Dispatcher) shut(name id.Object) (refused []*task) {
+// closeMailbox closes an object's gate, and removes and returns the queued tasks that may write.
+func (d *Dispatcher) closeMailbox(name id.Object) (refused []*task) {
 	o := d.locked(name)
 	defer o.mu.Unlock()
-	o.gate, o.since = yielded, time.Now()
+	o.state, o.since = stateYielded, time.Now()
 	d.Observer.ObjectChanged(ObjectEvent{Object: name, Kind: ObjectYielded})
 	o.queue = slices.DeleteFunc(o.queue, func(t *task) bool {
 		if t.writes() {
@@ -104,5 +104,5 @@ func (d *Dispatcher) shut(name id.Object) (refused []*task) {
 func (o *object) isOpen() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.gate == opened
+	return o.state == stateOpen
 }

@@ -43,7 +43,7 @@ const stock = `
 function POST() state.set("left", (state.get("left") or 10) - 1) log.info("taken") end
 function GET() return { left = state.get("left") or 10 } end`
 
-func (s *station) try(t *testing.T, trial kernel.Trial) *model.Tried {
+func (s *station) try(t *testing.T, trial kernel.DryRun) *model.DryRunResult {
 	t.Helper()
 	trial.Call.Caller = id.Caller{Roles: []string{id.RoleOperator}}
 	return s.Try(t.Context(), trial)
@@ -56,7 +56,7 @@ func TestTry(t *testing.T) {
 	s.must(t, "shop", "PUT")
 	before, calls := s.all(t, "shop", "stock"), fmt.Sprint(s.CallCounts())
 
-	tried := s.try(t, kernel.Trial{Call: model.Call{Object: "shop", Method: "POST"}})
+	tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "shop", Method: "POST"}})
 	if tried.Err != nil {
 		t.Fatal(tried.Err)
 	}
@@ -71,7 +71,7 @@ func TestTry(t *testing.T) {
 		got = append(got, fmt.Sprintf("%s %s %d→%d", f.Object, f.Name, f.Before.Size, f.After.Size))
 	}
 	for _, j := range tried.Jobs {
-		got = append(got, fmt.Sprintf("%s %s %s %v", j.Object, j.Does, j.Payload, j.Cancelled))
+		got = append(got, fmt.Sprintf("%s %s %s %v", j.Object, j.Action, j.Payload, j.Cancelled))
 	}
 	for _, e := range tried.Log {
 		got = append(got, fmt.Sprintf("%s says %s", e.Object, e.Message))
@@ -129,7 +129,7 @@ func TestTryADraft(t *testing.T) {
 	s.must(t, "c", "GET")
 	draft := compile(t, `function GET() return { count = (state.get("count") or 0) + 100, there = objects.exists("new") } end`)
 	for object, want := range map[id.Object]string{"c": `{"count":101,"there":false}`, "new": `{"count":100,"there":true}`} {
-		tried := s.try(t, kernel.Trial{Call: model.Call{Object: object, Method: "GET"}, Draft: draft})
+		tried := s.try(t, kernel.DryRun{Call: model.Call{Object: object, Method: "GET"}, Draft: draft})
 		if tried.Err != nil || string(tried.Result.Body) != want {
 			t.Errorf("%s: %s, %v; want %s", object, tried.Result.Body, tried.Err, want)
 		}
@@ -144,14 +144,14 @@ func TestTryADraft(t *testing.T) {
 // TestTrySendsNothing: a try ends where a script waits for another server, unless it is told what that answers.
 func TestTrySendsNothing(t *testing.T) {
 	p := newPartner()
-	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 	s.put(t, "c", fetching)
 	call := model.Call{Object: "c", Method: "POST"}
-	tried := s.try(t, kernel.Trial{Call: call})
-	if tried.Asks == nil || tried.Asks.URL != "https://a.example" || len(tried.State) > 0 {
+	tried := s.try(t, kernel.DryRun{Call: call})
+	if tried.PendingRequest == nil || tried.PendingRequest.URL != "https://a.example" || len(tried.State) > 0 {
 		t.Errorf("without an answer: %+v", tried)
 	}
-	tried = s.try(t, kernel.Trial{Call: call, Replies: []outgoing.Response{{Status: 200, Body: outgoing.Plain("5")}}})
+	tried = s.try(t, kernel.DryRun{Call: call, Responses: []outgoing.Response{{Status: 200, Body: outgoing.Plain("5")}}})
 	if tried.Err != nil || len(tried.State) != 1 || string(tried.State[0].After) != "5" {
 		t.Errorf("with an answer: %+v", tried)
 	}
@@ -164,12 +164,12 @@ func TestTrySendsNothing(t *testing.T) {
 func TestTryDelaysNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPartner()
-		s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient(), Outgoing: p})
+		s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits(), Outgoing: p})
 		s.put(t, "c", fetching)
 		slow := s.start("c", "POST")
 		<-p.asked
 		began := time.Now()
-		tried := s.try(t, kernel.Trial{Call: model.Call{Object: "c", Method: "GET"}})
+		tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "c", Method: "GET"}})
 		if tried.Err != nil || time.Since(began) > 0 {
 			t.Errorf("beside a call that waits: %v after %v", tried.Err, time.Since(began))
 		}
@@ -187,8 +187,8 @@ func TestTryEndsWithItsClient(t *testing.T) {
 	s.put(t, "b", `function GET() while true do end end`)
 	for _, object := range []id.Object{"b", "a"} {
 		ctx, leave := context.WithCancel(t.Context())
-		ended := make(chan *model.Tried, 1)
-		go func() { ended <- s.Try(ctx, kernel.Trial{Call: model.Call{Object: object, Method: "GET"}}) }()
+		ended := make(chan *model.DryRunResult, 1)
+		go func() { ended <- s.Try(ctx, kernel.DryRun{Call: model.Call{Object: object, Method: "GET"}}) }()
 		until(t, "it computes", func() bool { return s.Slots() == 1 })
 		leave()
 		await(t, ended)
@@ -197,16 +197,16 @@ func TestTryEndsWithItsClient(t *testing.T) {
 
 // TestTryIsBounded: what a try writes is in memory, so it ends at some point.
 func TestTryIsBounded(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	s.put(t, "a", `function GET() for _ = 1, 100 do objects.call("b", "POST") end return "all" end`)
 	s.put(t, "b", `function POST() state.set("x" .. math.random(2^50), ("x"):rep(200000)) files.put("f", ("x"):rep(1000000)) end`)
-	tried := s.try(t, kernel.Trial{Call: model.Call{Object: "a", Method: "GET"}})
+	tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "a", Method: "GET"}})
 	if errs.From(tried.Err).CodeOf() != "dry_run_limit" {
 		t.Errorf("it ends with %v", tried.Err)
 	}
 	s.put(t, "c", `function GET() for i = 1, 2000 do state.set("key" .. i, i) end end`)
-	tried = s.try(t, kernel.Trial{Call: model.Call{Object: "c", Method: "GET"}})
-	if tried.Err != nil || len(tried.State) != model.MaxTried || tried.Omitted != 2000-model.MaxTried {
+	tried = s.try(t, kernel.DryRun{Call: model.Call{Object: "c", Method: "GET"}})
+	if tried.Err != nil || len(tried.State) != model.MaxDryRunChanges || tried.Omitted != 2000-model.MaxDryRunChanges {
 		t.Errorf("of 2000 keys %d are listed and %d left out; %v", len(tried.State), tried.Omitted, tried.Err)
 	}
 }
@@ -224,13 +224,13 @@ function count() error("what?") end`)
 		t.Fatal(err)
 	}
 	before := s.all(t, "shop")
-	tried := s.try(t, kernel.Trial{Call: model.Call{Object: "shop"}, Job: "r"})
+	tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "shop"}, Job: "r"})
 	if tried.Err != nil || len(tried.State) != 1 || string(tried.State[0].After) != "7" || len(tried.Jobs) > 0 {
 		t.Errorf("the job: %+v", tried)
 	}
-	tried = s.try(t, kernel.Trial{Call: model.Call{Object: "shop"}, Job: "0 3 1 1 * count"})
+	tried = s.try(t, kernel.DryRun{Call: model.Call{Object: "shop"}, Job: "0 3 1 1 * count"})
 	wantKind(t, tried.Err, errs.Script)
-	tried = s.try(t, kernel.Trial{Call: model.Call{Object: "shop"}, Job: "nobody"})
+	tried = s.try(t, kernel.DryRun{Call: model.Call{Object: "shop"}, Job: "nobody"})
 	wantKind(t, tried.Err, errs.NotFound)
 	if after := s.all(t, "shop"); after != before {
 		t.Errorf("the tries have changed\n%s\nto\n%s", before, after)
@@ -263,7 +263,7 @@ end`)
 		})
 		all.Go(func() {
 			for range rounds {
-				tried := s.try(t, kernel.Trial{Call: model.Call{Object: "notes", Method: "POST"}})
+				tried := s.try(t, kernel.DryRun{Call: model.Call{Object: "notes", Method: "POST"}})
 				if tried.Err != nil && errs.From(tried.Err).CodeOf() != "file_replaced" || tried.Err == nil && len(tried.State) != 2 {
 					t.Errorf("a try ends with %v and changes %v", tried.Err, tried.State)
 				}

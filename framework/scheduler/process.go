@@ -22,13 +22,13 @@ const (
 	away                  // the station is not its home, or not sure of that
 )
 
-// act has an object do what is due, and says when to look at it again.
-func (s *Scheduler) act(ctx context.Context, object id.Object) {
+// process has an object do what is due, and says when to look at it again.
+func (s *Scheduler) process(ctx context.Context, object id.Object) {
 	some, how := s.runDue(ctx, object)
 	s.change(object, func(a *alarm) {
 		now := time.Now()
 		switch a.busy = false; {
-		case a.look || how == done && (some || a.due.After(now)): // somebody has asked for a look meanwhile, or nothing waits
+		case a.woken || how == done && (some || a.due.After(now)): // somebody has asked for a look meanwhile, or nothing waits
 			a.after, a.pause = time.Time{}, 0
 			if some && a.due.Before(now.Add(soon)) && !a.due.IsZero() {
 				a.after = now.Add(s.repeats.Reserve().Delay()).Round(0)
@@ -43,13 +43,13 @@ func (s *Scheduler) act(ctx context.Context, object id.Object) {
 	})
 }
 
-// mostWaiting is how many jobs of an object wait for other servers at the same time.
-const mostWaiting = 20
+// maxWaiting is how many jobs of an object wait for other servers at the same time.
+const maxWaiting = 20
 
 // runDue runs the jobs of an object that are due, one after another, and says whether there were some. If one waits for another
 // server, the next begins.
 func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, how progress) {
-	if !s.Here(object) {
+	if !s.IsHome(object) {
 		return false, away
 	}
 	due, err := s.DueJobs(ctx, object)
@@ -68,7 +68,7 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 	}()
 	for i, j := range due {
 		var now progress
-		if len(waiting) == mostWaiting {
+		if len(waiting) == maxWaiting {
 			how = max(how, <-waiting[0])
 			waiting = waiting[1:]
 		}
@@ -77,7 +77,7 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 			return true, stuck
 		case s.sends.holds(object, j.Name): // an older job with this name has to finish first
 			now = later
-		case s.notes.ranBefore(object, j.Key()):
+		case s.runningLog.ranBefore(object, j.Key()):
 			return true, s.interrupted(ctx, object, &j)
 		case j.Sends():
 			if !s.send(ctx, object, j) {
@@ -116,15 +116,15 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 			sleep(ctx, jobs.Wait(min(j.Killed, 4)))
 		}
 	}
-	if started.IsZero() && !s.Here(object) { // a move waits for a job that has started
+	if started.IsZero() && !s.IsHome(object) { // a move waits for a job that has started
 		return away
 	}
-	now := s.runs.begin(object, &j, id.NewRequest(), false)
+	now := s.runs.start(object, &j, id.NewRequest(), false)
 	c := model.JobCall(object, now.RequestID, &j, waits)
 	job := c.Job
 	job.Started = started
 	err := s.call(ctx, c)
-	defer func() { s.runs.end(now, !job.StaysScheduled(err), err) }() // once it is stored what becomes of the job
+	defer func() { s.runs.finish(now, !job.StaysScheduled(err), err) }() // once it is stored what becomes of the job
 	switch {
 	case err == nil:
 		return done
@@ -152,7 +152,7 @@ func (s *Scheduler) record(
 ) (found bool, err error) {
 	for {
 		found, err = s.ChangeJob(context.WithoutCancel(ctx), object, j, change)
-		if !isTemporary(err) || ctx.Err() != nil || !s.Here(object) {
+		if !isTemporary(err) || ctx.Err() != nil || !s.IsHome(object) {
 			return found, err
 		}
 		if !errs.Is(err, errs.Timeout) {
@@ -171,18 +171,18 @@ func isTemporary(err error) bool {
 
 // call calls the function of a job. If ctx ends, a call that has begun goes on.
 func (s *Scheduler) call(ctx context.Context, c model.Call) error {
-	if err := s.notes.begin(c.Object, c.Job.Key); err != nil {
+	if err := s.runningLog.add(c.Object, c.Job.Key); err != nil {
 		return errs.Wrap(errs.Unavailable, "scheduler", err, "The station cannot note that the job runs.")
 	}
-	s.begun <- struct{}{}
-	old := sync.OnceFunc(func() { <-s.begun })
+	s.starting <- struct{}{}
+	old := sync.OnceFunc(func() { <-s.starting })
 	defer old()
-	defer time.AfterFunc(newFor, old).Stop()
+	defer time.AfterFunc(startingTime, old).Stop()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c.Deadline = time.Now().Add(s.Kernel.Limits.MaxTime) // waiting included: the script has the time of a call
 	_, err := s.Kernel.Invoke(ctx, c)
-	if failed := s.notes.end(c.Object, c.Job.Key); failed != nil {
+	if failed := s.runningLog.remove(c.Object, c.Job.Key); failed != nil {
 		s.Log.Warn("the station cannot note that a job has ended", "object", c.Object, "job", c.Job.Name, "error", failed)
 	}
 	return err

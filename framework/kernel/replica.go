@@ -28,7 +28,7 @@ func hasData(c *storage.Commit) bool { return len(c.State)+len(c.Entries)+len(c.
 
 // Tip says how far this station's copy of an object is, once all of that is durable.
 func (d *Dispatcher) Tip(ctx context.Context, name id.Object) (tip lineage.Tip, err error) {
-	err = d.onSource(ctx, name, func(ctx context.Context, o *object) (_ *pending, err error) {
+	err = d.runInternal(ctx, name, func(ctx context.Context, o *object) (_ *pending, err error) {
 		tip, err = o.tip(ctx)
 		return nil, err
 	})
@@ -41,33 +41,33 @@ func (o *object) tip(ctx context.Context) (lineage.Tip, error) {
 	}
 	l := o.live
 	t := lineage.Tip{Position: lineage.PositionOf(l.info), Stamp: l.highest(), Incarnation: lineage.IncarnationOf(l.info.Incarnation), Sessions: l.info.Runs, Due: l.info.Due}
-	last, err := o.d.Options.Store.Logs(ctx, storage.LogsQuery{Object: o.id, Limit: 1})
+	last, err := o.d.Store.Logs(ctx, storage.LogsQuery{Object: o.id, Limit: 1})
 	if len(last.Entries) > 0 {
 		t.Entry = last.Entries[0].ID
 	}
 	return t, err
 }
 
-// Store stores what another station has committed on top of this one's copy, which must be at
+// ApplyCommit stores what another station has committed on top of this one's copy, which must be at
 // before: one commit, several that were made one, or a Part. Of the commit count State, Entries,
 // which keep their ids, Files, whose uploads are of this station, Stamp, Source, RequestID, Forget, Due,
 // and Position: 0 for a Part that another one follows. Errors: errs.OutOfSequence if the copy is
 // elsewhere; errs.Conflict for an open object; and those of storage.
-func (d *Dispatcher) Store(ctx context.Context, name id.Object, before lineage.CommitID, c storage.Commit) error {
-	return d.onSource(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
+func (d *Dispatcher) ApplyCommit(ctx context.Context, name id.Object, before lineage.CommitID, c storage.Commit) error {
+	return d.runInternal(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
 		if o.isOpen() {
-			return nil, notACopy(name)
+			return nil, errNotReplica(name)
 		}
 		if at := lineage.CommitIDOf(o.live.info); at != before || lineage.Position(c.Position) < at.Position {
 			return nil, errs.New(errs.OutOfSequence, "", "The replica of %q is at %v: a commit from %v to %v cannot follow.",
 				name, at, before, lineage.Position(c.Position))
 		}
-		return o.store(ctx, c)
+		return o.applyCommit(ctx, c)
 	})
 }
 
-func (o *object) store(ctx context.Context, c storage.Commit) (*pending, error) {
-	if !o.d.Options.Store.Up() {
+func (o *object) applyCommit(ctx context.Context, c storage.Commit) (*pending, error) {
+	if !o.d.Store.Up() {
 		return nil, storageDown()
 	}
 	if _, err := o.fileTable(ctx); err != nil {
@@ -83,14 +83,14 @@ func (o *object) store(ctx context.Context, c storage.Commit) (*pending, error) 
 	o.dropVM() // a script may remember what it has read
 	tx := &transaction{o: o}
 	tx.apply(c.State, c.Files)
-	p, err := o.submit(&pending{o: o, live: l, commit: c, size: sizeOf(&c), done: make(chan struct{}), copied: true}, &c)
+	p, err := o.submit(&pending{o: o, live: l, commit: c, size: sizeOf(&c), done: make(chan struct{}), replicated: true}, &c)
 	if err != nil {
 		tx.undo()
 	}
 	return p, err
 }
 
-func notACopy(name id.Object) error {
+func errNotReplica(name id.Object) error {
 	return errs.New(errs.Conflict, "", "The object %q runs on this station, and takes no commits of another one.", name)
 }
 
@@ -135,9 +135,9 @@ func (tx *transaction) apply(state []storage.StateChange, files []storage.FileCh
 // Source versions stay, and so does the object's service. Errors: errs.Conflict for an open object;
 // what storage gives. After an error the copy may be empty.
 func (d *Dispatcher) Reset(ctx context.Context, name id.Object) error {
-	return d.onSource(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
+	return d.runInternal(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
 		if o.isOpen() {
-			return nil, notACopy(name)
+			return nil, errNotReplica(name)
 		}
 		if err := o.latest.acknowledged(ctx); err != nil {
 			return nil, err
@@ -160,9 +160,9 @@ func (d *Dispatcher) stamp() hlc.Stamp {
 // versions reads all source versions of an object, oldest first.
 func (o *object) versions(ctx context.Context) (all []storage.Version, err error) {
 	var missing error
-	err = model.EachVersion(ctx, o.d.Options.Store, o.id, func(v *storage.Version) bool {
+	err = model.EachVersion(ctx, o.d.Store, o.id, func(v *storage.Version) bool {
 		var whole storage.Version
-		whole, missing = o.d.Options.Store.Version(ctx, o.id, v.Number)
+		whole, missing = o.d.Store.Version(ctx, o.id, v.Number)
 		all = append(all, whole)
 		return missing != nil
 	})
@@ -194,7 +194,7 @@ func (d *Dispatcher) storeNow(commits []storage.Commit) error {
 			size += sizeOf(&commits[n])
 		}
 		answer := make(chan error, 1)
-		d.Options.Store.Begin(commits[:n:n], func(results []error) { answer <- errors.Join(results...) })
+		d.Store.Begin(commits[:n:n], func(results []error) { answer <- errors.Join(results...) })
 		if err := <-answer; err != nil {
 			return d.pipe.uncertain(&commits[0], err)
 		}

@@ -12,9 +12,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// notes name the jobs that run, in a file with a line for each. So a station that was killed knows which of them may have done
+// runningLog name the jobs that run, in a file with a line for each. So a station that was killed knows which of them may have done
 // it. Nobody waits for the disk: a process that ends takes nothing along that it has written, and no job causes a power cut.
-type notes struct {
+type runningLog struct {
 	name string // of the file; empty if nothing is noted
 
 	mu    sync.Mutex
@@ -25,7 +25,7 @@ type notes struct {
 }
 
 // open reads what an earlier process has left in a file; an empty name is for none.
-func (n *notes) open(name string) error {
+func (n *runningLog) open(name string) error {
 	left, err := os.ReadFile(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -42,7 +42,7 @@ func lineOf(object id.Object, key string) string {
 }
 
 // ranBefore reports, once, whether a job ran when an earlier process ended.
-func (n *notes) ranBefore(object id.Object, key string) bool {
+func (n *runningLog) ranBefore(object id.Object, key string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	line := lineOf(object, key)
@@ -52,22 +52,22 @@ func (n *notes) ranBefore(object id.Object, key string) bool {
 }
 
 // close closes the file, once no job runs.
-func (n *notes) close() error {
+func (n *runningLog) close() error {
 	if n.file == nil {
 		return nil
 	}
 	return n.file.Close()
 }
 
-// begin notes that a job runs, until end.
-func (n *notes) begin(object id.Object, key string) error {
+// add notes that a job runs, until end.
+func (n *runningLog) add(object id.Object, key string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lines = append(n.lines, lineOf(object, key))
 	return n.write()
 }
 
-func (n *notes) end(object id.Object, key string) error {
+func (n *runningLog) remove(object id.Object, key string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	at := slices.Index(n.lines, lineOf(object, key))
@@ -76,7 +76,7 @@ func (n *notes) end(object id.Object, key string) error {
 }
 
 // write replaces what the file has. Empty lines fill the rest of it.
-func (n *notes) write() error {
+func (n *runningLog) write() error {
 	if n.name == "" {
 		return nil
 	}

@@ -99,7 +99,7 @@ func (s *station) must(t *testing.T, name id.Object, method string, query ...mod
 
 // Pages are answered, and a new version is in service, while a call computes, and while one waits for a hash.
 func TestOthersDoNotWaitForASlowCall(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	computed := make(chan struct{})
 	s.native("c", func(_ model.Object, r model.Request) error {
 		for r.Call.Method == "POST" {
@@ -141,7 +141,7 @@ func TestOthersDoNotWaitForASlowCall(t *testing.T) {
 // one has already changed something itself.
 func TestAChangeBesideASlowCallIsNotLost(t *testing.T) {
 	for _, kind := range []string{"", "ask"} {
-		s := newStation(t, patient(), nil)
+		s := newStation(t, generousLimits(), nil)
 		p := s.pause(t, "c", shop)
 		var calls []<-chan outcome
 		for range 3 {
@@ -163,7 +163,7 @@ func TestAChangeBesideASlowCallIsNotLost(t *testing.T) {
 
 // Pages are answered while a call runs again. Calls that change something wait for its end, so that it runs twice at most.
 func TestOthersReadWhileACallRunsAgain(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", `
 local cheap = "$argon2id$v=19$m=8,t=1,p=1$c2FsdHNhbHQ$AAAAAAAAAAAAAAAAAAAAAA"
 function GET() return { count = state.get("count") or 0 } end
@@ -182,7 +182,7 @@ end`)
 		t.Errorf("it counts %d", n)
 	}
 	put := s.start("c", "PUT")
-	until(t, "the next change waits", func() bool { return s.Aside("c") == 2 })
+	until(t, "the next change waits", func() bool { return s.Detached("c") == 2 })
 	if n := s.mustCount(t, "c", "GET"); n != 1 {
 		t.Errorf("it counts %d", n)
 	}
@@ -199,7 +199,7 @@ end`)
 
 // A call that has to run again computes no hash twice, and two hashes of one password still differ.
 func TestACallThatRunsAgainHasItsHashes(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", `
 function PUT() state.set("changed", true) end
 function GET() return state.get("hashes") end
@@ -228,7 +228,7 @@ end`)
 
 // A slow call that answers with a file names the one that is there at its end. Nobody can read the bytes of an older one.
 func TestASlowCallAnswersWithTheNewestFile(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", `
 function PUT(request) files.put("f", request.how) end
 function GET()
@@ -248,7 +248,7 @@ end`)
 // A call that has to run again has all of a call's time for that, unless its caller has set a deadline.
 func TestACallThatRunsAgainHasItsTimeAgain(t *testing.T) {
 	for _, asked := range []time.Time{{}, time.Now().Add(time.Minute)} {
-		s := newStation(t, patient(), nil)
+		s := newStation(t, generousLimits(), nil)
 		p := s.pause(t, "c", shop)
 		slow := make(chan error, 1)
 		go func() {
@@ -271,7 +271,7 @@ func TestACallThatRunsAgainHasItsTimeAgain(t *testing.T) {
 
 // Only so many calls of an object wait for hashes. Others that would are refused, and its pages are answered.
 func TestManyLoginsLeaveRoomForPages(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", shop)
 	s.must(t, "c", "PUT")
 	var all []<-chan outcome
@@ -306,7 +306,7 @@ func TestManyLoginsLeaveRoomForPages(t *testing.T) {
 
 // While a call waits for less than the script takes to load, the next call waits too: it would have to load the script again.
 func TestAScriptThatLoadsSlowlyIsNotLoadedForEachHash(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", shop)
 	s.must(t, "c", "GET")
 	for _, c := range []struct {
@@ -343,7 +343,7 @@ func (s slowly) NewVM(pass func()) (kernel.VM, error) {
 
 // On a busy machine each load takes long. That does not make a script one that loads slowly, whose calls hold up others.
 func TestABusyMachineMakesNoSlowScript(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	var load time.Duration
 	s.Serve("c", kernel.Source{Version: 1, Program: slowly{compile(t, shop), &load}})
 	s.must(t, "c", "GET")
@@ -358,7 +358,7 @@ func TestABusyMachineMakesNoSlowScript(t *testing.T) {
 
 // A call that waits while its object is deleted finds it gone, and leaves nothing for the next object of that name.
 func TestADeletionEndsASlowCall(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", shop)
 	s.must(t, "c", "PUT")
 	writes := s.start("c", "POST")
@@ -403,7 +403,7 @@ func TestAnObjectMovesWhileItsCallsWait(t *testing.T) {
 // A log has each entry of a slow call once, also if the call fails or runs again, and in the order of their times.
 func TestTheLogOfASlowCall(t *testing.T) {
 	for _, c := range []struct{ how, log string }{{"", "put put post"}, {"log", "put put post"}, {"fail", "put put post broken"}} {
-		s := newStation(t, patient(), nil)
+		s := newStation(t, generousLimits(), nil)
 		p := s.pause(t, "c", shop)
 		s.must(t, "c", "PUT")
 		slow := s.start("c", "POST", how(c.how))
@@ -429,7 +429,7 @@ func TestTheLogOfASlowCall(t *testing.T) {
 
 // A call that has begun is made, though its client has gone away and it has to run again.
 func TestASlowCallGoesOnWithoutItsClient(t *testing.T) {
-	s := newStation(t, patient(), nil)
+	s := newStation(t, generousLimits(), nil)
 	p := s.pause(t, "c", shop)
 	ctx, leave := context.WithCancel(t.Context())
 	slow := make(chan error, 1)

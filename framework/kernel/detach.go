@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// aside is what a call has that lets others of its object run before it has ended, since it runs for long or waits. It
+// detachedCall is what a call has that lets others of its object run before it has ended, since it runs for long or waits. It
 // goes on with a copy of the state, its own changes included, and with its VM, whose locals are as old as the copy.
 // Before it commits, calls another object or reads what storage alone has, it takes its turn again, ahead of calls that
 // have not begun. If the object has changed meanwhile, the call runs again from its beginning, this time with the
@@ -19,12 +19,12 @@ import (
 //
 // So all calls end as if they had run one after another: one that changes nothing where it stepped aside, others where
 // they commit. Log entries alone are no change, and stand where the call ended.
-type aside struct {
-	own   *live    // what the call reads and changes
-	at    uint64   // the object's version that own is a copy of
-	seen  *pending // the newest commit in own
-	vm    warmVM
-	waits bool // else it runs on, or holds much memory
+type detachedCall struct {
+	snapshot *live    // what the call reads and changes
+	version  uint64   // the object's version that own is a copy of
+	seen     *pending // the newest commit in own
+	vm       warmVM
+	waits    bool // else it runs on, or holds much memory
 
 	sideEffects bool // the call has had side effects, or is about to
 }
@@ -39,41 +39,41 @@ const (
 // than the next call may wait until the script is loaded.
 func (tx *transaction) yield() {
 	if tx.ran += slice; tx.ran >= tx.load {
-		_ = tx.stepAside(false) // which has no errors
+		_ = tx.maybeDetach(false) // which has no errors
 	}
-	tx.o.d.pass()
+	tx.o.d.yieldSlot()
 }
 
 // wait runs work that waits, or that takes long without the VM, while the object's next calls run. An error means that
 // the work did not run.
 func (tx *transaction) wait(work func()) error {
-	tx.o.d.long()
-	if tx.load > slice && tx.aside == nil {
-		work = tx.begin(work)
-	} else if err := tx.stepAside(true); err != nil {
+	tx.o.d.notifySlow()
+	if tx.load > slice && tx.detached == nil {
+		work = tx.detachIfSlow(work)
+	} else if err := tx.maybeDetach(true); err != nil {
 		return err
 	}
-	tx.o.d.aside(work)
+	tx.o.d.withoutSlot(work)
 	return nil
 }
 
-// begin is wait's for a script that loads slowly: only if the work takes longer than that does the call step aside. It
+// detachIfSlow is wait's for a script that loads slowly: only if the work takes longer than that does the call step aside. It
 // gives what waits for the rest of the work.
-func (tx *transaction) begin(work func()) (rest func()) {
+func (tx *transaction) detachIfSlow(work func()) (rest func()) {
 	ended := make(chan struct{})
 	go func() { defer close(ended); work() }()
 	var late error
-	tx.o.d.aside(func() { late = waitUntil(context.Background(), time.Now().Add(tx.load), ended) })
+	tx.o.d.withoutSlot(func() { late = waitUntil(context.Background(), time.Now().Add(tx.load), ended) })
 	if late != nil {
-		_ = tx.stepAside(true) // where too many are aside it keeps its turn
+		_ = tx.maybeDetach(true) // where too many are aside it keeps its turn
 	}
 	return func() { <-ended }
 }
 
-// stepAside detaches the call so that the object's next call can start. waits is false for a call that keeps computing.
+// maybeDetach detaches the call so that the object's next call can start. waits is false for a call that keeps computing.
 // A call that must not be rerun, or has been twice, stays in the mailbox unless it is waiting for a request. An error ends the call.
-func (tx *transaction) stepAside(waits bool) error {
-	if tx.aside != nil || !tx.locked && (tx.reached || tx.task.runs > 1) {
+func (tx *transaction) maybeDetach(waits bool) error {
+	if tx.detached != nil || !tx.locked && (tx.cannotRetry || tx.task.retries > 1) {
 		return nil
 	}
 	return tx.detach(detachment{waits: waits, locks: tx.wantsLock(), sideEffects: tx.locked})
@@ -88,41 +88,41 @@ type detachment struct {
 	sideEffects bool // see aside
 }
 
-// detach moves the call to a snapshot of the state and lets the mailbox continue, if letGo allows it.
+// detach moves the call to a snapshot of the state and lets the mailbox continue, if trySnapshot allows it.
 func (tx *transaction) detach(how detachment) error {
 	o := tx.o
-	a, err := o.letGo(how)
+	a, err := o.trySnapshot(how)
 	if a == nil {
 		return err
 	}
-	tx.aside = a
+	tx.detached = a
 	touched, files := tx.touched, tx.files // which the copy has
 	touched.undo(&o.live.state)
 	files.undo(o.live.files)
 	o.vm = warmVM{}
-	if t := tx.task; t.away {
-		t.endTurn()
+	if t := tx.task; t.leftMailbox {
+		t.releaseMailbox()
 	} else {
-		t.away = true
-		o.pass()
+		t.leftMailbox = true
+		o.handOff()
 	}
 	return nil
 }
 
-// endTurn gives up a turn that the call has taken again, if it has.
-func (t *task) endTurn() {
+// releaseMailbox gives up a turn that the call has taken again, if it has.
+func (t *task) releaseMailbox() {
 	if t.release != nil {
 		t.release()
 		t.release = nil
 	}
 }
 
-// letGo returns a snapshot for a call that may detach, or nil if it stays in the mailbox.
+// trySnapshot returns a snapshot for a call that may detach, or nil if it stays in the mailbox.
 //
 // A call that keeps computing detaches only if another task is waiting. No more of them detach than scripts may run at
 // once: the next one stays, so that the cache in its locals survives, unless a resumed call or the station's own work is
 // waiting. Waiting calls that hold much memory count among them. The holder of the write lock may always wait detached.
-func (o *object) letGo(how detachment) (*aside, error) {
+func (o *object) trySnapshot(how detachment) (*detachedCall, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	next := o.firstRunnable()
@@ -136,7 +136,7 @@ func (o *object) letGo(how detachment) (*aside, error) {
 	case light, how.must:
 	case alone && !how.waits, o.running >= maxWaiting:
 		return nil, nil
-	case o.running >= o.d.Limits.VMs && (alone || o.queue[next].rank == arrived):
+	case o.running >= o.d.Limits.VMs && (alone || o.queue[next].rank == rankNew):
 		return nil, nil
 	}
 	if light {
@@ -144,23 +144,23 @@ func (o *object) letGo(how detachment) (*aside, error) {
 	} else {
 		o.running++
 	}
-	a := &aside{own: o.live.copy(), at: o.version, seen: o.latest, vm: o.vm, waits: light, sideEffects: how.sideEffects}
+	a := &detachedCall{snapshot: o.live.copy(), version: o.version, seen: o.latest, vm: o.vm, waits: light, sideEffects: how.sideEffects}
 	if locks {
 		o.lock = a
 	}
 	return a, nil
 }
 
-// turn is called before the script does what it cannot do aside; writes says that this may change something. An error ends
+// ensureAttached is called before the script does what it cannot do aside; writes says that this may change something. An error ends
 // the script.
-func (tx *transaction) turn(writes bool) (err error) {
-	if tx.aside == nil {
+func (tx *transaction) ensureAttached(writes bool) (err error) {
+	if tx.detached == nil {
 		return nil
 	}
-	tx.o.d.aside(func() { err = tx.takeTurn(tx.task.due, writes) })
+	tx.o.d.withoutSlot(func() { err = tx.reattach(tx.task.deadline, writes) })
 	if err == nil && tx.stale {
 		tx.discardSnapshot()
-		tx.again, err = true, model.ErrRetry
+		tx.mustRetry, err = true, model.ErrRetry
 	}
 	return err
 }
@@ -171,20 +171,20 @@ func (tx *transaction) discardSnapshot() {
 	tx.touched, tx.files = changes[item]{}, changes[file]{}
 }
 
-// takeTurn waits until the call runs in the mailbox again, and applies its changes to the object unless the snapshot is
+// reattach waits until the call runs in the mailbox again, and applies its changes to the object unless the snapshot is
 // stale. A writer also waits for the write lock. After an error the call is still detached.
-func (tx *transaction) takeTurn(due time.Time, writes bool) (err error) {
-	o, t, a := tx.o, tx.task, tx.aside
+func (tx *transaction) reattach(due time.Time, writes bool) (err error) {
+	o, t, a := tx.o, tx.task, tx.detached
 	o.mu.Lock()
 	holdsLock := o.lock == a
 	o.mu.Unlock()
 	// A call with side effects finishes even if the object has begun to move. Yield waits for it.
-	resume := &task{due: due, data: !tx.reached, passesLock: holdsLock || !writes}
-	if tx.reached {
-		resume.due = due.Add(grace)
+	resume := &task{deadline: due, data: !tx.cannotRetry, passesLock: holdsLock || !writes}
+	if tx.cannotRetry {
+		resume.deadline = due.Add(grace)
 	}
-	if t.release, err = o.hold(resume); err != nil {
-		if tx.reached {
+	if t.release, err = o.occupy(resume); err != nil {
+		if tx.cannotRetry {
 			return outcomeUnknown(err)
 		}
 		return err
@@ -197,10 +197,10 @@ func (tx *transaction) takeTurn(due time.Time, writes bool) (err error) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.left(a)
-	tx.aside, tx.stale = nil, o.version != a.at
+	o.removeDetached(a)
+	tx.detached, tx.stale = nil, o.version != a.version
 	if tx.stale {
-		tx.lost = o.life() != lineage.IncarnationOf(a.own.info.Incarnation) || a.seen != nil && a.seen.refused()
+		tx.lost = o.incarnation() != lineage.IncarnationOf(a.snapshot.info.Incarnation) || a.seen != nil && a.seen.refused()
 		o.closeVM(a.vm)
 		return nil
 	}
@@ -208,14 +208,14 @@ func (tx *transaction) takeTurn(due time.Time, writes bool) (err error) {
 		o.keepVM(o.vm)
 	}
 	o.vm = a.vm
-	o.live.adopt(a.own)
+	o.live.adopt(a.snapshot)
 	return nil
 }
 
-// hold queues t, an empty task, and keeps the mailbox occupied with it until release is called.
-func (o *object) hold(t *task) (release func(), err error) {
+// occupy queues t, an empty task, and keeps the mailbox occupied with it until release is called.
+func (o *object) occupy(t *task) (release func(), err error) {
 	has, over, refused := make(chan struct{}), make(chan struct{}), make(chan error, 1)
-	t.ctx, t.rank = context.Background(), begun
+	t.ctx, t.rank = context.Background(), rankResumed
 	t.work = func(context.Context, *object) (*pending, error) {
 		close(has)
 		<-over
@@ -233,15 +233,15 @@ func (o *object) hold(t *task) (release func(), err error) {
 // finish is for a call that is aside when its script has ended. It reports whether the call has its turn, since there is
 // something to commit, or since it answers with a file: storage has the newest bytes alone.
 func (tx *transaction) finish() bool {
-	t, a, due := tx.task, tx.aside, tx.task.due
-	t.gate = a.seen
+	t, a, due := tx.task, tx.detached, tx.task.deadline
+	t.barrier = a.seen
 	if t.err != nil {
 		due = due.Add(grace) // for what it has logged
 	} else if tx.empty() && t.result.File == nil {
 		tx.o.retire(a)
 		return false
 	}
-	err := tx.takeTurn(due, tx.writes())
+	err := tx.reattach(due, tx.writes())
 	if err == nil {
 		return true
 	}
@@ -253,32 +253,32 @@ func (tx *transaction) finish() bool {
 	return false
 }
 
-// repeats reports whether the call, which has its turn again, must run again from its beginning. One whose time is over
+// needsRetry reports whether the call, which has its turn again, must run again from its beginning. One whose time is over
 // does not: what it has logged counts, unless it belongs to a state that is lost.
-func (tx *transaction) repeats() bool {
+func (tx *transaction) needsRetry() bool {
 	if errs.Is(tx.task.err, errs.Timeout) {
 		return false
 	}
-	return tx.again || tx.lost || tx.stale && (tx.changes() || tx.task.result.File != nil)
+	return tx.mustRetry || tx.lost || tx.stale && (tx.changes() || tx.task.result.File != nil)
 }
 
 // changes reports whether the call would change what others read.
 func (tx *transaction) changes() bool {
-	return len(tx.touched.list)+len(tx.files.list) > 0 || tx.o.asked.Load() && len(tx.entries) > 0
+	return len(tx.touched.list)+len(tx.files.list) > 0 || tx.o.readsLog.Load() && len(tx.entries) > 0
 }
 
-// repeat runs a call again, which has its turn. It has the time of a call again, unless its caller has set a deadline.
-func (o *object) repeat(t *task) {
-	t.answers.Rewind()
+// retry runs a call again, which has its turn. It has the time of a call again, unless its caller has set a deadline.
+func (o *object) retry(t *task) {
+	t.memo.Rewind()
 	t.result, t.err = model.Result{}, nil
-	if t.runs++; t.runs == 1 {
-		o.repeated.Add(1)
+	if t.retries++; t.retries == 1 {
+		o.retries.Add(1)
 		if t.call.Deadline.IsZero() {
-			t.due = time.Now().Add(o.d.Limits.Time)
+			t.deadline = time.Now().Add(o.d.Limits.Time)
 		}
 	}
-	if t.leaves != nil {
-		t.leaves()
+	if t.releaseResponse != nil {
+		t.releaseResponse()
 	}
 	o.mu.Lock()
 	source := o.source
@@ -286,8 +286,8 @@ func (o *object) repeat(t *task) {
 	o.perform(t, source)
 }
 
-// left notes that a call is aside no more; the caller holds o.mu.
-func (o *object) left(a *aside) {
+// removeDetached notes that a call is aside no more; the caller holds o.mu.
+func (o *object) removeDetached(a *detachedCall) {
 	if o.lock == a {
 		o.lock = nil
 	}
@@ -299,20 +299,20 @@ func (o *object) left(a *aside) {
 }
 
 // retire takes back the VM of a call that has ended aside, if its locals know of nothing that the object has not.
-func (o *object) retire(a *aside) {
+func (o *object) retire(a *detachedCall) {
 	o.mu.Lock()
-	o.left(a)
-	if o.version == a.at {
+	o.removeDetached(a)
+	if o.version == a.version {
 		o.keepVM(a.vm)
 	} else {
 		o.closeVM(a.vm)
 	}
 	if !o.busy && o.firstRunnable() >= 0 { // writers that waited for this call's lock
 		o.busy = true
-		defer o.pass()
+		defer o.handOff()
 	}
-	if o.resting() {
-		o.d.warm.rested(o)
+	if o.idle() {
+		o.d.warm.markIdle(o)
 	}
 	o.mu.Unlock()
 	o.d.warm.trim()
@@ -331,7 +331,7 @@ func (o *object) keepVM(vm warmVM) {
 func (o *object) spare(version uint64) (vm warmVM) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if i := slices.IndexFunc(o.spares, func(w warmVM) bool { return w.of == version }); i >= 0 {
+	if i := slices.IndexFunc(o.spares, func(w warmVM) bool { return w.source == version }); i >= 0 {
 		vm = o.spares[i]
 		o.spares = slices.Delete(o.spares, i, i+1)
 	}

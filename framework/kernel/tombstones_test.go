@@ -67,12 +67,12 @@ func TestForget(t *testing.T) {
 	}
 	s.log(t, "q")
 	n, _ := s.stored(t, "q")
-	if in := s.Gone("q"); n > 1900 || in != n {
+	if in := s.Tombstones("q"); n > 1900 || in != n {
 		t.Errorf("of 5,400 deletions storage has %d, and the object %d", n, in)
 	}
 	s.Cool("q")
 	s.log(t, "q")
-	if again := s.Gone("q"); again != n {
+	if again := s.Tombstones("q"); again != n {
 		t.Errorf("read again it has %d", again)
 	}
 }
@@ -95,8 +95,8 @@ func TestForgetFails(t *testing.T) {
 	}
 	down = nil
 	s.log(t, "q")
-	if n, forgotten := s.stored(t, "q"); n != 0 || forgotten == before || s.Gone("q") != 0 {
-		t.Errorf("of 1,100 deletions %d are there, and in memory %d", n, s.Gone("q"))
+	if n, forgotten := s.stored(t, "q"); n != 0 || forgotten == before || s.Tombstones("q") != 0 {
+		t.Errorf("of 1,100 deletions %d are there, and in memory %d", n, s.Tombstones("q"))
 	}
 }
 
@@ -128,13 +128,13 @@ func TestForgetInCluster(t *testing.T) {
 	home.commits()
 	home.log(t, "q")
 	for _, c := range home.commits() {
-		if err := near.Store(t.Context(), "q", near.tip(t, "q").CommitID(), c); err != nil {
+		if err := near.ApplyCommit(t.Context(), "q", near.tip(t, "q").CommitID(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for _, m := range []*member{home, near} {
-		if n, forgotten := m.stored(t, "q"); n != 0 || forgotten == 0 || m.Gone("q") != 0 {
-			t.Errorf("%s has %d deletions after two minutes, and %d in memory", m.Station, n, m.Gone("q"))
+		if n, forgotten := m.stored(t, "q"); n != 0 || forgotten == 0 || m.Tombstones("q") != 0 {
+			t.Errorf("%s has %d deletions after two minutes, and %d in memory", m.Station, n, m.Tombstones("q"))
 		}
 		m.Cool("q")
 	}
@@ -160,7 +160,7 @@ func TestBackAgain(t *testing.T) {
 		if _, err := s.call("o", "POST", field("ops", ops), field("value", "1")); err != nil {
 			t.Fatal(err)
 		}
-		if n := s.Gone("o"); n != 2*(i%2) {
+		if n := s.Tombstones("o"); n != 2*(i%2) {
 			t.Errorf("after %q it has %d deletions", ops, n)
 		}
 	}
@@ -171,7 +171,7 @@ func TestBackAgain(t *testing.T) {
 func TestForgetBetweenParts(t *testing.T) {
 	disk := storagetest.NewMemory()
 	home, copied := newMember(t, disk, "s1"), newMember(t, disk, "s2")
-	home.Keep(-100, 0)
+	home.SetRetention(-100, 0)
 	for _, m := range []*member{home, copied} {
 		m.put(t, "o", changes)
 	}

@@ -29,12 +29,12 @@ func told(f *changefeed.Feed, since uint64) string {
 // TestCopiesAreTold: who follows changes hears of those that another station has made, as soon as they are stored here.
 func TestCopiesAreTold(t *testing.T) {
 	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{
-		Station: "s1", Limits: kernel.DefaultLimits(), Begin: func(context.Context, id.Object) error { return nil },
+		Station: "s1", Limits: kernel.DefaultLimits(), StartEpoch: func(context.Context, id.Object) error { return nil },
 	})
 	f := s.Changes
 	begin := f.Follow()
 	stamp := hlc.Stamp{Time: 5, Station: "s2"}
-	err := s.Store(t.Context(), "a", lineage.CommitID{}, storage.Commit{
+	err := s.ApplyCommit(t.Context(), "a", lineage.CommitID{}, storage.Commit{
 		Position: uint64(lineage.At(1, 2)), Stamp: stamp, Runs: "1:1:2", State: []storage.StateChange{{Key: "k", Value: []byte("1"), Stamp: stamp}},
 		Entries: []storage.Entry{{ID: id.Entry{Station: "s2", Boot: 1, Sequence: 1}, Level: storage.Info, Message: "copied"}},
 	})

@@ -16,12 +16,12 @@ import (
 // Part is what this station's copy of an object has, and one that is at an earlier commit of the
 // same line has not.
 type Part struct {
-	State   []storage.StateChange // in the order of their stamps; a key may have changed several times
-	Files   []storage.File        // all that there are, deleted ones too; none if Large
-	Entries []storage.Entry       // of the log
-	To      lineage.Tip           // where the other copy is with it
-	Large   bool                  // there is more: it begins at To
-	Parted  bool                  // the other copy has commits that this one, which is at To, has not; there is nothing else then
+	State    []storage.StateChange // in the order of their stamps; a key may have changed several times
+	Files    []storage.File        // all that there are, deleted ones too; none if Large
+	Entries  []storage.Entry       // of the log
+	To       lineage.Tip           // where the other copy is with it
+	More     bool                  // there is more: it begins at To
+	Diverged bool                  // the other copy has commits that this one, which is at To, has not; there is nothing else then
 
 	Forgotten hlc.Time // the deletions up to it are not there: see Tip.Misses
 }
@@ -34,7 +34,7 @@ const partOverhead = 64
 // has before the last one is no state that the object ever had. Calls wait for a moment, and not
 // while the log is read.
 func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip, most int) (Part, error) {
-	p := &parting{store: d.Options.Store, name: name, room: most, Part: Part{To: since}}
+	p := &partBuilder{store: d.Store, name: name, room: most, Part: Part{To: since}}
 	p.To.Position, p.To.Sessions = 0, ""
 	if since.Log == "" && since.Entry != (id.Entry{}) { // an entry that is not there was removed since it was old, with all before it
 		var err error
@@ -42,10 +42,10 @@ func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip
 			return Part{}, err
 		}
 	}
-	if err := p.readLog(ctx); err != nil || p.Large {
+	if err := p.readLog(ctx); err != nil || p.More {
 		return p.Part, err
 	}
-	err := d.onSource(ctx, name, func(ctx context.Context, o *object) (*pending, error) { return nil, p.finish(ctx, o) })
+	err := d.runInternal(ctx, name, func(ctx context.Context, o *object) (*pending, error) { return nil, p.finish(ctx, o) })
 	if err != nil {
 		return Part{}, err
 	}
@@ -53,8 +53,8 @@ func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip
 	return p.Part, nil
 }
 
-// parting is a Part that is being made.
-type parting struct {
+// partBuilder is a Part that is being made.
+type partBuilder struct {
 	Part
 	store Store
 	name  id.Object
@@ -80,7 +80,7 @@ func behindEntry(ctx context.Context, store Store, object id.Object, entry id.En
 }
 
 // readLog adds the entries that follow, as far as there is room.
-func (p *parting) readLog(ctx context.Context) error {
+func (p *partBuilder) readLog(ctx context.Context) error {
 	for q := (storage.LogsQuery{Object: p.name, Limit: storage.MaxPage, Oldest: true, Places: true, Cursor: p.To.Log}); ; {
 		page, err := p.store.Logs(ctx, q)
 		if err != nil {
@@ -88,7 +88,7 @@ func (p *parting) readLog(ctx context.Context) error {
 		}
 		for i, e := range page.Entries {
 			if p.room <= 0 {
-				p.Large = true
+				p.More = true
 				return nil
 			}
 			p.room -= len(e.Message) + len(e.Fields) + partOverhead
@@ -104,7 +104,7 @@ func (p *parting) readLog(ctx context.Context) error {
 
 // finish adds the rest of the log and the changed keys, and if that is all also the files and how far
 // the copy is. No call changes anything meanwhile.
-func (p *parting) finish(ctx context.Context, o *object) error {
+func (p *partBuilder) finish(ctx context.Context, o *object) error {
 	if err := o.checkBoot(ctx); err != nil {
 		return err
 	}
@@ -112,25 +112,25 @@ func (p *parting) finish(ctx context.Context, o *object) error {
 	if err != nil {
 		return err
 	}
-	if err := p.readLog(ctx); err != nil || p.Large {
+	if err := p.readLog(ctx); err != nil || p.More {
 		return err
 	}
 	size := 0
 	p.Forgotten = o.live.info.Forgotten
 	p.State, size = o.live.changedSince(p.To)
-	if p.Large = size > max(p.room, 0) && len(p.State) > 1; p.Large {
+	if p.More = size > max(p.room, 0) && len(p.State) > 1; p.More {
 		p.To.Began = cmp.Or(p.To.Began, to.Stamp)
 		return nil
 	}
 	p.To = to
-	p.Files, err = model.AllFiles(ctx, o.d.Options.Store, o.id)
+	p.Files, err = model.AllFiles(ctx, o.d.Store, o.id)
 	return err
 }
 
 // checkBoot has the object read again if storage was started since: it may have forgotten commits that are still in memory, and a
 // Part must not mix the two.
 func (o *object) checkBoot(ctx context.Context) error {
-	now, err := o.d.Options.Store.Boot(ctx)
+	now, err := o.d.Store.Boot(ctx)
 	if err != nil || now.Number == o.live.boot {
 		return err
 	}
@@ -150,18 +150,18 @@ func (l *live) changedSince(t lineage.Tip) (all []storage.StateChange, size int)
 		add(storage.StateChange{Key: key, Value: i.value, Stamp: i.stamp})
 		return true
 	})
-	for key, stamp := range l.state.gone {
+	for key, stamp := range l.state.tombstones {
 		add(storage.StateChange{Key: key, Deleted: true, Stamp: stamp})
 	}
 	return all, size
 }
 
 // sortState brings the changes into their order, and leaves out those for which there is no room.
-func (p *parting) sortState() {
+func (p *partBuilder) sortState() {
 	slices.SortFunc(p.State, func(a, b storage.StateChange) int {
 		return cmp.Or(cmp.Compare(a.Stamp.Time, b.Stamp.Time), cmp.Compare(a.Key, b.Key))
 	})
-	if !p.Large {
+	if !p.More {
 		return
 	}
 	for i := range p.State {

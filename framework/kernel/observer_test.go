@@ -89,7 +89,7 @@ func TestAJobThatWaitsHasNotFailed(t *testing.T) {
 
 // TestErrorsOfAnObjectThatMoves: a move is no error of the object, and mends none.
 func TestErrorsOfAnObjectThatMoves(t *testing.T) {
-	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: patient()})
+	s := newStationWith(t, storagetest.NewMemory(), kernel.Options{Station: "s1", Limits: generousLimits()})
 	s.put(t, "well", `function GET() return "hello" end`)
 	s.put(t, "broken", `function GET() error("no price") end`)
 	call := func() (codes string) {
