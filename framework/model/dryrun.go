@@ -22,7 +22,7 @@ type DryRunResult struct {
 	Files          []FileDiff
 	Jobs           []JobDiff
 	Omitted        int // changes beyond MaxDryRunChanges, which are not listed
-	// ErrorPage gives the page that a draft has for errors, see kernel.Host's ErrorPage; nil without a draft.
+	// ErrorPage renders the draft's `object.error_page`. It is nil without a draft.
 	ErrorPage func(values []Field) ([]byte, error)
 	// Open gives the bytes of a file that the trial has seen, from an offset on.
 	Open func(object id.Object, f *storage.File, from int64) (io.ReadCloser, error)

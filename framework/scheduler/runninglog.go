@@ -64,7 +64,11 @@ func (n *runningLog) add(object id.Object, key string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lines = append(n.lines, lineOf(object, key))
-	return n.write()
+	err := n.write()
+	if err != nil { // the job does not start
+		n.lines = n.lines[:len(n.lines)-1]
+	}
+	return err
 }
 
 func (n *runningLog) remove(object id.Object, key string) error {
