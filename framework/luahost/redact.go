@@ -7,9 +7,9 @@ import (
 
 	lua "github.com/yuin/gopher-lua"
 
-	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/luahost/compile"
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
+	"github.com/dbbasic/station/framework/model/redact"
 )
 
 // Limits of `object.redact`.

@@ -4,8 +4,8 @@ import (
 	"context"
 	"slices"
 
-	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/luahost/routes"
+	"github.com/dbbasic/station/framework/model/redact"
 	"github.com/dbbasic/station/framework/observe/recorder"
 	"github.com/dbbasic/station/sdk/id"
 )

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/luahost/routes"
 	"github.com/dbbasic/station/framework/model"
+	"github.com/dbbasic/station/framework/model/redact"
 	"github.com/dbbasic/station/framework/observe/recorder"
 )
 

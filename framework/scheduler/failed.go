@@ -5,9 +5,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/dbbasic/station/framework/internal/redact"
 	"github.com/dbbasic/station/framework/internal/textutil"
 	"github.com/dbbasic/station/framework/model/jobs"
+	"github.com/dbbasic/station/framework/model/redact"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
 	"github.com/dbbasic/station/sdk/storage"
