@@ -12,63 +12,28 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// stationOperations are all that can be asked of a station beside calls of objects, as HTTP.md
-// writes them, with a body for those that take one. A new operation belongs here too: TestPublicListener
-// shows that visitors do not have it.
-var stationOperations = []struct{ name, body string }{
-	{"GET /", ""},
-	{"GET /console/", ""},
-	{"GET /console/open", ""},
-	{"GET /api/objects", ""},
-	{"GET /api/stats", ""},
-	{"GET /health/summary", ""},
-	{"GET /api/objects/{id}/source", ""},
-	{"PUT /api/objects/{id}/source", `{"code":"function GET() return 'taken over' end"}`},
-	{"GET /api/objects/{id}/versions", ""},
-	{"GET /api/objects/{id}/versions/{n}", ""},
-	{"GET /api/objects/{id}/diff", ""},
-	{"GET /api/objects/{id}", ""},
-	{"GET /api/objects/{id}/state", ""},
-	{"PUT /api/objects/{id}/state", `"taken over"`},
-	{"DELETE /api/objects/{id}/state", ""},
-	{"GET /api/objects/{id}/files", ""},
-	{"PUT /api/objects/{id}/files", "taken over"},
-	{"GET /api/objects/{id}/files/{name}", ""},
-	{"PUT /api/objects/{id}/files/{name}", "taken over"},
-	{"DELETE /api/objects/{id}/files/{name}", ""},
-	{"GET /api/objects/{id}/status", ""},
-	{"GET /api/objects/{id}/jobs", ""},
-	{"POST /api/objects/{id}/jobs", `{"action":"resume"}`},
-	{"GET /api/objects/{id}/calls", ""},
-	{"POST /api/objects/{id}/calls", `{"replay":"x"}`},
-	{"GET /api/objects/{id}/logs", ""},
-	{"POST /api/objects/{id}/test", `{"code": "x"}`},
-	{"GET /api/objects/{id}/export", ""},
-	{"PUT /api/objects/{id}/import", ""},
-	{"DELETE /api/objects/{id}", ""},
-	{"POST /api/objects/{id}/rollback", `{"version_id":1}`},
-	{"GET /api/plugins", ""},
-	{"GET /api/openapi.json", ""},
-	{"GET /metrics", ""},
-	{"POST /api/try", `{"object_id":"{id}"}`},
-	{"GET /api/jobs", ""},
-	{"GET /api/logs", ""},
-	{"GET /api/changes", ""},
-	{"GET /api/cluster/info", ""},
-	{"GET /api/cluster/stations", ""},
-	{"POST /api/cluster/move", `{"object_id":"{id}","to_station":"station2"}`},
-	{"POST /api/cluster/init", "{}"},
-	{"GET /api/cluster/token", ""},
-	{"POST /api/cluster/remove", `{"station_id":"station1"}`},
-	{"POST /api/cluster/recover", ""},
-	{"POST /api/cluster/drain", "{}"},
-	{"GET /api/cluster/conflicts", ""},
-	{"GET /api/cluster/conflicts/{id}", ""},
-	{"POST /api/cluster/conflicts/{id}/apply", ""},
-	{"DELETE /api/cluster/conflicts/{id}", ""},
-	{"GET /health/ready", ""},
+// operationRequest is an operation, written as in HTTP.md, and the body to send with it.
+type operationRequest struct{ name, body string }
 
-	// The aliases for the prototype's clients.
+// operationBodies holds the bodies that a visitor sends. The other operations are requested without a body.
+var operationBodies = map[string]string{
+	"PUT /api/objects/{id}/source":       `{"code":"function GET() return 'taken over' end"}`,
+	"PUT /api/objects/{id}/state":        `"taken over"`,
+	"PUT /api/objects/{id}/files":        "taken over",
+	"PUT /api/objects/{id}/files/{name}": "taken over",
+	"POST /api/objects/{id}/jobs":        `{"action":"resume"}`,
+	"POST /api/objects/{id}/calls":       `{"replay":"x"}`,
+	"POST /api/objects/{id}/test":        `{"code": "x"}`,
+	"POST /api/objects/{id}/rollback":    `{"version_id":1}`,
+	"POST /api/try":                      `{"object_id":"{id}"}`,
+	"POST /api/cluster/move":             `{"object_id":"{id}","to_station":"station2"}`,
+	"POST /api/cluster/init":             "{}",
+	"POST /api/cluster/remove":           `{"station_id":"station1"}`,
+	"POST /api/cluster/drain":            "{}",
+}
+
+// aliasRequests lists the aliases for the prototype's clients.
+var aliasRequests = []operationRequest{
 	{"GET /objects", ""},
 	{"GET /objects/{id}?source=true", ""},
 	{"PUT /objects/{id}?source=true", `{"code":"function GET() return 'taken over' end"}`},
@@ -99,7 +64,6 @@ function GET() state.set("key", "private") files.put("note", "private") log.info
 
 // TestPublicListener requests every operation as a visitor: public objects respond, and nothing else does.
 func TestPublicListener(t *testing.T) {
-	checkOperations(t)
 	checkVisitors(t, func(s *stationtest.Station) { visit(t, stationtest.NewClient(t), s.PublicURL) })
 }
 
@@ -132,7 +96,7 @@ func checkVisitors(t *testing.T, send func(*stationtest.Station)) {
 
 // visit asks for every operation, of an object that is public, of one that is not, and of none.
 func visit(t *testing.T, c *http.Client, address string) {
-	for _, op := range stationOperations {
+	for _, op := range slices.Concat(documentedOperations(t), aliasRequests) {
 		method, target, _ := strings.Cut(op.name, " ")
 		target, _, _ = strings.Cut(target, " ")
 		target = strings.NewReplacer("{n}", "1", "{name}", "note").Replace(target)
@@ -160,9 +124,9 @@ func visit(t *testing.T, c *http.Client, address string) {
 	}
 }
 
-// checkOperations compares stationOperations with the table "Paths" of HTTP.md, which a test of
-// framework/api holds to what is served.
-func checkOperations(t *testing.T) {
+// documentedOperations returns the operations in the table "Paths" of HTTP.md that visitors must not reach.
+// A test in framework/api checks that this table matches the router.
+func documentedOperations(t *testing.T) []operationRequest {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(stationtest.Root, "HTTP.md"))
 	if err != nil {
@@ -170,7 +134,7 @@ func checkOperations(t *testing.T) {
 	}
 	_, rest, _ := strings.Cut(string(page), "## Paths\n| path | methods | does |\n|---|---|---|\n")
 	rows, _, _ := strings.Cut(rest, "\n\n")
-	found := 0
+	var found []operationRequest
 	for row := range strings.SplitSeq(rows, "\n") {
 		cells := strings.Split(strings.Trim(row, "| "), " | ")
 		path := strings.Trim(cells[0], "`")
@@ -181,15 +145,19 @@ func checkOperations(t *testing.T) {
 			if method == "HEAD" || method == "OPTIONS" {
 				continue
 			}
-			found++
-			if name := method + " " + path; !slices.ContainsFunc(stationOperations, func(o struct{ name, body string }) bool { return o.name == name }) {
-				t.Errorf("stationOperations lacks %q: add it, so that it is tried as a visitor", name)
-			}
+			name := method + " " + path
+			found = append(found, operationRequest{name, operationBodies[name]})
 		}
 	}
-	if found < 25 {
-		t.Errorf("HTTP.md has only %d operations", found)
+	if len(found) < 25 {
+		t.Errorf("HTTP.md has only %d operations", len(found))
 	}
+	for name := range operationBodies {
+		if !slices.ContainsFunc(found, func(op operationRequest) bool { return op.name == name }) {
+			t.Errorf("operationBodies has %q, but HTTP.md does not list it", name)
+		}
+	}
+	return found
 }
 
 // visited gives what an operator sees of the objects.
