@@ -11,41 +11,41 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// detachedCall is what a call has that lets others of its object run before it has ended, since it runs for long or waits. It
-// goes on with a copy of the state, its own changes included, and with its VM, whose locals are as old as the copy.
-// Before it commits, calls another object or reads what storage alone has, it takes its turn again, ahead of calls that
-// have not begun. If the object has changed meanwhile, the call runs again from its beginning, this time with the
-// write lock (see lock.go).
+// detachedCall is a slow or waiting call that has left the mailbox so that other calls can run. This is optimistic
+// concurrency control: the call continues on a snapshot that includes its own changes, and takes its VM along, whose
+// locals are as old as the snapshot. Before it commits, calls another object or reads data that only storage has, it
+// reattaches, ahead of calls that have not started. If the object has changed meanwhile, the call is rerun from the
+// start, this time with the write lock (see lock.go).
 //
-// So all calls end as if they had run one after another: one that changes nothing where it stepped aside, others where
-// they commit. Log entries alone are no change, and stand where the call ended.
+// Calls therefore remain serializable: a read-only call takes effect where it detached, and any other where it commits.
+// Log entries alone do not count as a change, and are ordered by when the call ended.
 type detachedCall struct {
-	snapshot *live    // what the call reads and changes
-	version  uint64   // the object's version that own is a copy of
-	seen     *pending // the newest commit in own
+	snapshot *live    // the state that the call reads and changes
+	version  uint64   // the object.version of the snapshot
+	seen     *pending // the newest commit in the snapshot
 	vm       warmVM
-	waits    bool // else it runs on, or holds much memory
+	waits    bool // counted in object.waiting rather than object.running
 
 	sideEffects bool // the call has had side effects, or is about to
 }
 
 const (
-	maxWaiting = 256                   // calls of one object that wait aside, or run on: each has a VM of about 60 KB
-	maxSpares  = 4                     // VMs that an object keeps beside its own
-	slice      = 10 * time.Millisecond // after which a script yields, see model.Request
+	maxWaiting = 256                   // limit for object.waiting and for object.running; each call has a VM of about 60 KB
+	maxSpares  = 4                     // VMs that an object caches in addition to object.vm
+	slice      = 10 * time.Millisecond // time after which a script yields, see model.Request
 )
 
-// yield is called by the script of a call that runs for long, again and again. It steps aside once it has run for longer
-// than the next call may wait until the script is loaded.
+// yield is called after each time slice of a script. The call detaches only after it has run for as long as the script
+// takes to load, because the next call has to load another VM.
 func (tx *transaction) yield() {
 	if tx.ran += slice; tx.ran >= tx.load {
-		_ = tx.maybeDetach(false) // which has no errors
+		_ = tx.maybeDetach(false) // it cannot fail for a call that keeps computing
 	}
 	tx.o.d.yieldSlot()
 }
 
-// wait runs work that waits, or that takes long without the VM, while the object's next calls run. An error means that
-// the work did not run.
+// wait implements model.Request.Wait: it runs work without a slot, and lets the object's other calls run meanwhile. An
+// error means that work did not run.
 func (tx *transaction) wait(work func()) error {
 	tx.o.d.notifySlow()
 	if tx.load > slice && tx.detached == nil {
@@ -57,15 +57,15 @@ func (tx *transaction) wait(work func()) error {
 	return nil
 }
 
-// detachIfSlow is wait's for a script that loads slowly: only if the work takes longer than that does the call step aside. It
-// gives what waits for the rest of the work.
+// detachIfSlow starts work and detaches the call only if work takes longer than the script's load time. It returns a
+// function that waits for work to finish.
 func (tx *transaction) detachIfSlow(work func()) (rest func()) {
 	ended := make(chan struct{})
 	go func() { defer close(ended); work() }()
 	var late error
 	tx.o.d.withoutSlot(func() { late = waitUntil(context.Background(), time.Now().Add(tx.load), ended) })
 	if late != nil {
-		_ = tx.maybeDetach(true) // where too many are aside it keeps its turn
+		_ = tx.maybeDetach(true) // if too many calls are detached, this one stays in the mailbox
 	}
 	return func() { <-ended }
 }
@@ -85,7 +85,7 @@ type detachment struct {
 	locks bool // the call takes the write lock
 	must  bool // the call cannot continue in the mailbox
 
-	sideEffects bool // see aside
+	sideEffects bool // see detachedCall
 }
 
 // detach moves the call to a snapshot of the state and lets the mailbox continue, if trySnapshot allows it.
@@ -96,7 +96,7 @@ func (tx *transaction) detach(how detachment) error {
 		return err
 	}
 	tx.detached = a
-	touched, files := tx.touched, tx.files // which the copy has
+	touched, files := tx.touched, tx.files // copies, because the snapshot still needs its undo logs
 	touched.undo(&o.live.state)
 	files.undo(o.live.files)
 	o.vm = warmVM{}
@@ -109,7 +109,7 @@ func (tx *transaction) detach(how detachment) error {
 	return nil
 }
 
-// releaseMailbox gives up a turn that the call has taken again, if it has.
+// releaseMailbox releases the mailbox if the call has reattached to it.
 func (t *task) releaseMailbox() {
 	if t.release != nil {
 		t.release()
@@ -151,8 +151,8 @@ func (o *object) trySnapshot(how detachment) (*detachedCall, error) {
 	return a, nil
 }
 
-// ensureAttached is called before the script does what it cannot do aside; writes says that this may change something. An error ends
-// the script.
+// ensureAttached reattaches a detached call before an operation that cannot run on a snapshot. writes must be set if
+// the operation may change data. An error ends the script.
 func (tx *transaction) ensureAttached(writes bool) (err error) {
 	if tx.detached == nil {
 		return nil
@@ -190,7 +190,7 @@ func (tx *transaction) reattach(due time.Time, writes bool) (err error) {
 		return err
 	}
 	t.writer = t.writer || writes
-	for i := range tx.entries { // which now follow those of others, and people look for entries by their times
+	for i := range tx.entries { // keep the log in time order, because it is searched by time
 		if e := &tx.entries[i]; e.Time.Before(o.logged) {
 			e.Time = o.logged
 		}
@@ -230,13 +230,14 @@ func (o *object) occupy(t *task) (release func(), err error) {
 	}
 }
 
-// finish is for a call that is aside when its script has ended. It reports whether the call has its turn, since there is
-// something to commit, or since it answers with a file: storage has the newest bytes alone.
+// finish handles a call whose script ended while it was detached, and reports whether the call has reattached. It
+// reattaches if it has something to commit, or if it responds with a file, because storage has only a file's newest
+// content.
 func (tx *transaction) finish() bool {
 	t, a, due := tx.task, tx.detached, tx.task.deadline
 	t.barrier = a.seen
 	if t.err != nil {
-		due = due.Add(grace) // for what it has logged
+		due = due.Add(grace) // extra time to commit its log entries
 	} else if tx.empty() && t.result.File == nil {
 		tx.o.retire(a)
 		return false
@@ -253,8 +254,8 @@ func (tx *transaction) finish() bool {
 	return false
 }
 
-// needsRetry reports whether the call, which has its turn again, must run again from its beginning. One whose time is over
-// does not: what it has logged counts, unless it belongs to a state that is lost.
+// needsRetry reports whether a reattached call must be rerun. A call that timed out is not, and its log entries are
+// kept unless tx.lost is set.
 func (tx *transaction) needsRetry() bool {
 	if errs.Is(tx.task.err, errs.Timeout) {
 		return false
@@ -262,12 +263,13 @@ func (tx *transaction) needsRetry() bool {
 	return tx.mustRetry || tx.lost || tx.stale && (tx.changes() || tx.task.result.File != nil)
 }
 
-// changes reports whether the call would change what others read.
+// changes reports whether the call changes anything that other calls read.
 func (tx *transaction) changes() bool {
 	return len(tx.touched.list)+len(tx.files.list) > 0 || tx.o.readsLog.Load() && len(tx.entries) > 0
 }
 
-// retry runs a call again, which has its turn. It has the time of a call again, unless its caller has set a deadline.
+// retry reruns a call that holds the mailbox. The first retry restarts the time limit, unless the caller has set a
+// deadline.
 func (o *object) retry(t *task) {
 	t.memo.Rewind()
 	t.result, t.err = model.Result{}, nil
@@ -286,7 +288,7 @@ func (o *object) retry(t *task) {
 	o.perform(t, source)
 }
 
-// removeDetached notes that a call is aside no more; the caller holds o.mu.
+// removeDetached unregisters a detached call and releases its write lock. The caller holds o.mu.
 func (o *object) removeDetached(a *detachedCall) {
 	if o.lock == a {
 		o.lock = nil
@@ -298,7 +300,7 @@ func (o *object) removeDetached(a *detachedCall) {
 	}
 }
 
-// retire takes back the VM of a call that has ended aside, if its locals know of nothing that the object has not.
+// retire cleans up after a call that ended while detached. Its VM is reused if the object has not changed.
 func (o *object) retire(a *detachedCall) {
 	o.mu.Lock()
 	o.removeDetached(a)
@@ -327,7 +329,7 @@ func (o *object) keepVM(vm warmVM) {
 	o.spares = append(o.spares, vm)
 }
 
-// spare gives a VM of a source version, none if there is none. The caller works for the object.
+// spare removes and returns a spare VM for a source version, or the zero value. The caller is the worker.
 func (o *object) spare(version uint64) (vm warmVM) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -338,7 +340,7 @@ func (o *object) spare(version uint64) (vm warmVM) {
 	return vm
 }
 
-// changed notes that the object's data is not what it was. The caller holds o.mu.
+// changed records that the object's data has changed, and closes the spare VMs. The caller holds o.mu.
 func (o *object) changed() {
 	o.version++
 	for _, w := range o.spares {
@@ -347,7 +349,7 @@ func (o *object) changed() {
 	o.spares = nil
 }
 
-// copy gives a state that changes apart from l.
+// copy returns a copy-on-write snapshot of l.
 func (l *live) copy() *live {
 	c := *l
 	c.state.all = *l.state.all.Copy()
@@ -359,7 +361,7 @@ func (l *live) copy() *live {
 	return &c
 }
 
-// adopt takes the keys and files of a copy.
+// adopt replaces the keys and files of l with those of the snapshot c.
 func (l *live) adopt(c *live) {
 	l.state.all, l.state.bytes = c.state.all, c.state.bytes
 	if c.files != nil {

@@ -22,18 +22,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// DryRun is a call that is made on copies.
+// DryRun describes a call that runs on snapshots and has no effect.
 type DryRun struct {
-	Call      model.Call          // of a job the Object and the RequestID
-	Job       string              // the name of a job that runs as if it were due; empty for Call
-	Draft     Program             // runs in place of the object's; nil for that
-	Memo      model.Memo          // that the call got when it was made for real; do not count if there are Replies
-	Responses []outgoing.Response // that the script's requests get, in their order
+	Call      model.Call          // for a job, only Object and RequestID are used
+	Job       string              // name of a job to run as if it were due, or empty to run Call
+	Draft     Program             // if not nil, replaces the object's script
+	Memo      model.Memo          // results that the original call obtained; ignored if Responses is not empty
+	Responses []outgoing.Response // responses to the script's requests, in order
 }
 
-// Try makes a call that changes nothing. It runs in a Dispatcher of its own, on a storage that keeps commits in memory. So it
-// does all that a real call does, and other calls do not wait for it. The objects that it calls are copied, too, when they
-// are first called.
+// Try performs a dry run. The call runs in a separate Dispatcher whose Store keeps commits in memory, so it behaves
+// like a real call, and real calls do not wait for it. Each object is snapshotted when it is first called.
 func (d *Dispatcher) Try(ctx context.Context, t DryRun) *model.DryRunResult {
 	tried := d.try(ctx, t, false)
 	for again := 3; again > 0 && tried.Err != nil && errs.From(tried.Err).CodeOf() == fileReplaced; again-- {
@@ -42,7 +41,7 @@ func (d *Dispatcher) Try(ctx context.Context, t DryRun) *model.DryRunResult {
 	return tried
 }
 
-// try makes one attempt. Few scripts need files, so only the second one copies their list together with the state.
+// try makes one attempt. Few scripts use files, so only retries include the file table in the snapshots.
 func (d *Dispatcher) try(ctx context.Context, t DryRun, files bool) *model.DryRunResult {
 	p := newDryRun(ctx, d, t.Responses)
 	p.files = files
@@ -65,13 +64,20 @@ func (d *Dispatcher) try(ctx context.Context, t DryRun, files bool) *model.DryRu
 	result, err := p.kernel.invoke(task)
 	took := time.Since(began)
 	p.close()
-	tried := &model.DryRunResult{Call: t.Call, Version: task.source.Version, Result: result, Err: err, Took: took - p.copyTime, Open: p.open}
+	tried := &model.DryRunResult{
+		Call:    t.Call,
+		Version: task.source.Version,
+		Result:  result,
+		Err:     err,
+		Took:    took - p.copyTime,
+		Open:    p.open,
+	}
 	p.report(tried)
 	return tried
 }
 
-// jobCall gives the call that runs a job, be it one that waits or that has failed permanently. Errors: errs.NotFound; errs.Invalid for one
-// that calls no function.
+// jobCall returns the call that runs a waiting or permanently failed job. It returns errs.NotFound if there is no such
+// job, and errs.Invalid if the job calls no function.
 func (t *dryRun) jobCall(ctx context.Context, of *DryRun) (model.Call, error) {
 	var found *jobs.Job
 	err := t.kernel.Update(ctx, of.Call.Object, "", func(ctx context.Context, tx Tx) error {
@@ -97,42 +103,42 @@ func (t *dryRun) jobCall(ctx context.Context, of *DryRun) (model.Call, error) {
 	return model.JobCall(of.Call.Object, of.Call.RequestID, found, func() {}), nil
 }
 
-// dryRun is the storage of a Dispatcher that tries a call. It reads what the station's own has, and keeps in memory what is committed.
+// dryRun is the Store of a dry run's Dispatcher. It reads from the station's Store and keeps commits in memory.
 type dryRun struct {
 	Store
-	ctx     context.Context // of who tries: nobody else wants the answer
-	station *Dispatcher     // whose objects are copied
-	kernel  *Dispatcher     // that tries
-	files   bool            // the copies have the list of files
+	ctx     context.Context // the client's context; the dry run ends with it
+	station *Dispatcher     // has the real objects
+	kernel  *Dispatcher     // runs the dry run
+	files   bool            // snapshots include the file table
 
 	mu             sync.Mutex
-	before         map[id.Object]*live // as the objects were
-	copyTime       time.Duration       // that the copies took
+	before         map[id.Object]*live // the snapshots before any change
+	copyTime       time.Duration       // time spent taking snapshots
 	commits        []storage.Commit
 	bytes          int
-	uploads        map[string][]byte   // that the scripts have made
-	responses      []outgoing.Response // that are left
-	pendingRequest *outgoing.Request   // for which there was none
-	jobKey         string              // the key of the job that is tried; empty without one
-	failed         error               // the trial itself did, whatever the script makes of that
+	uploads        map[string][]byte   // contents of the uploads that scripts created
+	responses      []outgoing.Response // responses not yet used
+	pendingRequest *outgoing.Request   // the first request that had no response
+	jobKey         string              // key of the job being run, or empty
+	failed         error               // an error of the dry run itself, which overrides the script's result
 }
 
 func newDryRun(ctx context.Context, d *Dispatcher, replies []outgoing.Response) *dryRun {
 	limits := d.Limits
-	limits.Warm = math.MaxInt // what became cold would lose its changes
+	limits.Warm = math.MaxInt // an evicted object would lose its changes
 	t := &dryRun{Store: d.Store, ctx: ctx, station: d, responses: replies, before: map[id.Object]*live{}, uploads: map[string][]byte{}}
 	t.kernel = New(Options{
 		Station: d.Station, Store: t, Clock: hlc.NewClock(time.Now, 0), Log: slog.New(slog.DiscardHandler), Limits: limits,
 		Boot: d.Options.Boot, OnSlowScript: d.OnSlowScript, Outgoing: t,
 	})
 	t.kernel.dryRun, t.kernel.slots = t, d.slots
-	d.mu.Lock() // a copy changes the original, too
+	d.mu.Lock() // Copy also writes to the original
 	t.kernel.served = *d.served.Copy()
 	d.mu.Unlock()
 	return t
 }
 
-// versionOf gives the version that an object runs; 0 if there is none.
+// versionOf returns the source version that a real object runs, or 0.
 func (t *dryRun) versionOf(name id.Object) uint64 {
 	o, _ := t.station.lookUp(name)
 	if o == nil {
@@ -143,7 +149,7 @@ func (t *dryRun) versionOf(name id.Object) uint64 {
 	return o.source.Version
 }
 
-// adopt gives a mailbox for an object of the station; nil if it has none.
+// adopt creates the dry run's mailbox for a real object. It returns nil if the object has no mailbox.
 func (t *dryRun) adopt(name id.Object) *object {
 	o, _ := t.station.lookUp(name)
 	if o == nil {
@@ -159,7 +165,7 @@ func (t *dryRun) adopt(name id.Object) *object {
 	return own
 }
 
-// copy gives the state of an object between two of its calls. A cold one stays cold.
+// copy returns a snapshot of a real object, taken between two calls. A cold object stays cold.
 func (t *dryRun) copy(name id.Object) (*live, error) {
 	began := time.Now()
 	if err := t.roomForObject(); err != nil {
@@ -167,7 +173,7 @@ func (t *dryRun) copy(name id.Object) (*live, error) {
 	}
 	l, err := t.copyWarm(name)
 	if l == nil && err == nil {
-		if l, err = t.copyCold(name); err == nil && t.files { // a call may have come while both were read
+		if l, err = t.copyCold(name); err == nil && t.files { // a call may have run between reading the state and the files
 			var warm *live
 			if warm, err = t.copyWarm(name); warm != nil {
 				l = warm
@@ -177,7 +183,7 @@ func (t *dryRun) copy(name id.Object) (*live, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.state.tombstones = map[string]hlc.Stamp{} // which the original has still
+	l.state.tombstones = map[string]hlc.Stamp{} // do not share the map with the original
 	if l.files != nil {
 		l.files.tombstones = map[string]hlc.Stamp{}
 	}
@@ -188,28 +194,32 @@ func (t *dryRun) copy(name id.Object) (*live, error) {
 	return l, nil
 }
 
-// copyWarm gives what is in memory; nil if nothing is.
+// copyWarm returns a snapshot of the state in memory, or nil if the object is cold.
 func (t *dryRun) copyWarm(name id.Object) (l *live, err error) {
 	o, _ := t.station.lookUp(name)
 	if o == nil {
 		return nil, nil
 	}
-	err = o.between(t.ctx, t.station.Limits.Time, &task{rank: rankInternal, memoryOnly: true, work: func(ctx context.Context, o *object) (*pending, error) {
-		if o.live == nil {
-			return o.latest, nil
-		}
-		if t.files {
-			if _, err := o.fileTable(ctx); err != nil {
-				return o.latest, err
+	err = o.between(t.ctx, t.station.Limits.Time, &task{
+		rank:       rankInternal,
+		memoryOnly: true,
+		work: func(ctx context.Context, o *object) (*pending, error) {
+			if o.live == nil {
+				return o.latest, nil
 			}
-		}
-		l = o.live.copy()
-		return o.latest, nil
-	}})
+			if t.files {
+				if _, err := o.fileTable(ctx); err != nil {
+					return o.latest, err
+				}
+			}
+			l = o.live.copy()
+			return o.latest, nil
+		},
+	})
 	return l, err
 }
 
-// copyCold gives what storage has.
+// copyCold reads a snapshot from storage.
 func (t *dryRun) copyCold(name id.Object) (*live, error) {
 	stored, err := t.Store.Load(t.ctx, name)
 	if err != nil {
@@ -222,7 +232,7 @@ func (t *dryRun) copyCold(name id.Object) (*live, error) {
 	return l, err
 }
 
-// roomForObject says why a trial cannot copy one more object: all that it has called stay warm.
+// roomForObject returns an error if the dry run has no memory for another object. It never evicts any.
 func (t *dryRun) roomForObject() error {
 	limit := t.station.Limits.Warm
 	if t.kernel.Load().Warm <= limit {
@@ -234,10 +244,10 @@ func (t *dryRun) roomForObject() error {
 	return t.failed
 }
 
-// maxDryRunBytes is what a trial may write in all.
+// maxDryRunBytes limits the total size of a dry run's commits and uploads.
 const maxDryRunBytes = 64 << 20
 
-// reserve takes room for so many bytes. The caller holds t.mu.
+// reserve counts size bytes toward maxDryRunBytes. The caller holds t.mu.
 func (t *dryRun) reserve(size int) error {
 	if t.bytes+size > maxDryRunBytes {
 		t.failed = errs.New(errs.Limit, "dry_run_limit", "A dry run may write at most %d MiB.", maxDryRunBytes>>20)
@@ -247,10 +257,11 @@ func (t *dryRun) reserve(size int) error {
 	return nil
 }
 
-// fileReplaced is the code of the error of a trial that found another file than that of the copy.
+// fileReplaced is the error code that makes Try start another attempt, with file tables in the snapshots.
 const fileReplaced = "file_replaced"
 
-// otherFile is the error of whoever finds another content of a file than the object has.
+// otherFile returns the error for a file whose stored content does not match the file table. t is nil outside a dry
+// run.
 func (t *dryRun) otherFile(name string) error {
 	if t == nil {
 		return errs.New(errs.Corrupt, "", "The storage has another file %q than the object.", name)
@@ -258,7 +269,7 @@ func (t *dryRun) otherFile(name string) error {
 	return t.restart("Another call has replaced the file %q during the dry run; try again.", name)
 }
 
-// restart ends this attempt, so that the trial begins again.
+// restart fails this attempt so that Try makes another.
 func (t *dryRun) restart(format string, args ...any) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -309,11 +320,11 @@ func (t *dryRun) ReadUpload(ctx context.Context, object id.Object, upload string
 	return storage.Upload{ID: upload, Size: int64(len(data)), Hash: storage.Hash(data)}, io.NopCloser(bytes.NewReader(data)), nil
 }
 
-// DropUpload implements Store. Those that came with the call are dropped by who made them.
+// DropUpload implements Store. It does nothing: the caller of Try discards the uploads that came with the call.
 func (t *dryRun) DropUpload(context.Context, id.Object, string) error { return nil }
 
-// Files implements Store. It is asked if the copies have no lists of files, and begins the trial anew with them: a list that is read
-// later may not fit the state.
+// Files implements Store. It is called only if the snapshots have no file tables. It restarts the dry run with them,
+// because a table that is read later may not match the state.
 func (t *dryRun) Files(context.Context, storage.FilesQuery) ([]storage.File, error) {
 	return nil, t.restart("The snapshots of this dry run have no files.")
 }
@@ -336,7 +347,7 @@ func (t *dryRun) ReadFile(ctx context.Context, object id.Object, name string, fr
 	return f.File, r, err
 }
 
-// fileOf gives the last change of a file. The caller holds t.mu.
+// fileOf returns the dry run's last change to a file. The caller holds t.mu.
 func (t *dryRun) fileOf(object id.Object, name string) (storage.FileChange, bool) {
 	for _, c := range slices.Backward(t.commits) {
 		for _, f := range c.Files {
@@ -348,7 +359,7 @@ func (t *dryRun) fileOf(object id.Object, name string) (storage.FileChange, bool
 	return storage.FileChange{}, false
 }
 
-// Do implements Options.Outgoing: nothing leaves.
+// Do implements Options.Outgoing. It sends nothing and returns the next supplied response.
 func (t *dryRun) Do(_ context.Context, r *outgoing.Request) outgoing.Response {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -361,7 +372,7 @@ func (t *dryRun) Do(_ context.Context, r *outgoing.Request) outgoing.Response {
 	return reply
 }
 
-// errPendingRequest says why the trial is over; nil if it goes on.
+// errPendingRequest returns an error if a request had no response, which ends the dry run. t may be nil.
 func (t *dryRun) errPendingRequest() error {
 	if t == nil {
 		return nil
@@ -384,13 +395,13 @@ func (t *dryRun) open(object id.Object, f *storage.File, from int64) (io.ReadClo
 	return r, err
 }
 
-// close waits for what still runs, and closes all VMs.
+// close waits for running calls and closes all VMs.
 func (t *dryRun) close() {
-	_ = t.kernel.Close(context.Background()) // which has no end
+	_ = t.kernel.Close(context.Background()) // it cannot fail without a deadline
 	for _, o := range t.kernel.objects {
 		o.mu.Lock()
 		o.dropVM()
-		o.changed() // which closes the others
+		o.changed() // closes the spare VMs
 		o.mu.Unlock()
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// report says what the calls have changed.
+// report adds the dry run's changes to tried.
 func (t *dryRun) report(tried *model.DryRunResult) {
-	if t.failed != nil { // what was changed before is lost
+	if t.failed != nil { // earlier changes are lost
 		tried.Err = t.failed
 		return
 	}
@@ -34,13 +34,18 @@ func (t *dryRun) report(tried *model.DryRunResult) {
 		}
 		for _, f := range c.Files {
 			if r.isNew(change{c.Object, f.Name, true}) && r.room(0) {
-				r.Files = append(r.Files, model.FileDiff{Object: c.Object, Name: f.Name, Before: was.fileNamed(f.Name), After: is.fileNamed(f.Name)})
+				r.Files = append(r.Files, model.FileDiff{
+					Object: c.Object,
+					Name:   f.Name,
+					Before: was.fileNamed(f.Name),
+					After:  is.fileNamed(f.Name),
+				})
 			}
 		}
 	}
 }
 
-// report gathers changes, each once.
+// report collects changes without duplicates.
 type report struct {
 	*model.DryRunResult
 	seen  map[change]bool
@@ -54,7 +59,7 @@ type change struct {
 	file   bool
 }
 
-// room reports whether a change of so many bytes is to be listed.
+// room reports whether the report has room for a change of size bytes, and counts the change as omitted if not.
 func (r *report) room(size int) bool {
 	if r.n++; r.n > model.MaxDryRunChanges || r.bytes+size > model.MaxDryRunBytes {
 		r.Omitted++
@@ -97,7 +102,7 @@ func jobDiff(object id.Object, j *jobs.Job, cancelled bool) model.JobDiff {
 		t.Sends = outgoingRequest(j.Send)
 	}
 	if j.Mail != nil {
-		t.Mail, _ = json.Marshal(j.Mail) // it consists of texts
+		t.Mail, _ = json.Marshal(j.Mail) // strings always marshal
 	}
 	return t
 }

@@ -4,21 +4,20 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// entries numbers the log entries of all objects. The pipeline's mutex guards it.
+// entries assigns IDs to the log entries of all objects. It is guarded by pipeline.mu.
 type entries struct {
-	boot uint64 // of the storage
-	last uint64 // number that was given out
+	boot uint64 // the storage's boot number
+	last uint64 // the last sequence number assigned
 }
 
-// maxAssignedSequence is where numbers begin that no station has given out: somebody wrote them by hand.
+// maxAssignedSequence bounds the sequence numbers that a station assigns. Higher ones were written by hand.
 const maxAssignedSequence = 1 << 62
 
-// number gives the entries of a commit their ids. Those of other stations have theirs, and stand
-// first. An object that was imported may have entries with ids of this boot already; its next
-// ones are behind them.
+// number assigns IDs to a commit's log entries. Entries from other stations come first and keep their IDs. An imported
+// object may already have IDs with this boot number, so numbering continues after them.
 func (e *entries) number(c *pending) {
 	own := c.commit.Entries
-	for len(own) > 0 && own[0].ID.Station != "" { // it came with its id
+	for len(own) > 0 && own[0].ID.Station != "" { // already has an ID
 		own = own[1:]
 	}
 	if len(own) == 0 {

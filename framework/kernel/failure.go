@@ -10,15 +10,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// How many failures of scripts the station's log tells in a second: those of one object do not hide
-// others. The logs of the objects have all of them.
+// These limits apply to script failures in the station's log, per second. The per-object limit keeps one object from
+// hiding the others. Each object's own log has all of its failures.
 const (
 	maxFailures       = 100
-	maxObjectFailures = 10 // of one object
+	maxObjectFailures = 10 // per object
 )
 
-// logFailure adds the entry that tells people why a call failed, where the
-// script ran at all.
+// logFailure logs why a call failed, if its script ran at all.
 func (tx *transaction) logFailure(err error) {
 	switch errs.KindOf(err) {
 	case errs.Refused, errs.Script, errs.Limit, errs.Timeout:
@@ -49,7 +48,7 @@ func (tx *transaction) logFailure(err error) {
 	}
 }
 
-// reportFailure shows in the station's log that a script failed, since its author may look nowhere else.
+// reportFailure writes a script failure to the station's log, which may be the only one that the author reads.
 func (tx *transaction) reportFailure(e *errs.Error) {
 	o := tx.o
 	if o.failureLogLimit == nil {
@@ -58,7 +57,12 @@ func (tx *transaction) reportFailure(e *errs.Error) {
 	if !o.failureLogLimit.Allow() || !o.d.failureLogLimit.Allow() {
 		return
 	}
-	args := []any{slog.Any("object", o.id), slog.String("request_id", tx.requestID), slog.String("code", e.CodeOf()), slog.String("error", e.Text())}
+	args := []any{
+		slog.Any("object", o.id),
+		slog.String("request_id", tx.requestID),
+		slog.String("code", e.CodeOf()),
+		slog.String("error", e.Text()),
+	}
 	if e.Traceback != "" {
 		args = append(args, slog.String("traceback", e.Traceback))
 	}

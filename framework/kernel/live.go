@@ -11,14 +11,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// live is an object's present state in memory. It holds values as the bytes
-// that storage holds, so that a value reads the same warm and cold.
+// live is an object's current state in memory. Values keep their stored encoding, so they read the same whether the
+// object was warm or cold.
 type live struct {
 	state   table[item]
-	files   *table[file] // nil until a call asks for a file; without their bytes
+	files   *table[file] // file metadata; nil until first needed
 	info    storage.ObjectInfo
-	boot    uint64 // of the store that it was loaded from
-	entries uint64 // the highest sequence that an entry had then of that boot
+	boot    uint64 // boot number of the storage that it was loaded from
+	entries uint64 // highest log entry sequence of that boot at load time
 }
 
 // item is a key's value.
@@ -40,7 +40,7 @@ func newLive(stored storage.Object) *live {
 			continue
 		}
 		i := item{c.Value, c.Stamp}
-		l.state.all.Load(c.Key, i) // in order, which makes this an append
+		l.state.all.Load(c.Key, i) // keys arrive sorted, so this appends
 		l.state.bytes += i.size(c.Key)
 	}
 	return l
@@ -51,8 +51,8 @@ func (l *live) get(key string) ([]byte, bool) {
 	return i.value, ok
 }
 
-// scan yields the keys that begin with prefix, in the order of their bytes or
-// against it, beginning behind after (empty: all). The station's own are left out.
+// scan yields the keys with a prefix in byte order or its reverse, starting after the key after if that is not empty.
+// It skips reserved keys.
 func (l *live) scan(prefix, after string, reverse bool, yield func(key string, value []byte) bool) {
 	step := func(key string, i item) bool {
 		if !strings.HasPrefix(key, prefix) {
@@ -65,7 +65,7 @@ func (l *live) scan(prefix, after string, reverse bool, yield func(key string, v
 	}
 	if reverse {
 		step := func(key string, i item) bool { return key >= jobs.End && step(key, i) }
-		from := prefix + "\xff" // behind all keys with the prefix, which are UTF-8
+		from := prefix + "\xff" // sorts after all keys with the prefix, because keys are UTF-8
 		if after != "" {
 			from = min(from, after)
 		}
@@ -75,9 +75,8 @@ func (l *live) scan(prefix, after string, reverse bool, yield func(key string, v
 	l.state.all.Ascend(max(prefix, after, jobs.End), step)
 }
 
-// build makes the commit that follows the last one from what a transaction
-// changed, with entries that have no ids yet. Nothing in l changes before applied. Its stamp is later than all that the
-// object has: some of that may be from a time when a clock was ahead, here or where the
+// build returns the next commit for a transaction's changes, without modifying l. Its log entries have no IDs yet. Its
+// stamp is later than all of the object's stamps, which may come from a clock that was ahead, either here or where the
 // object was exported.
 func (l *live) build(station id.Station, at hlc.Time, epoch uint64, tx *transaction) storage.Commit {
 	at = max(at, l.highest()+1)
@@ -101,7 +100,7 @@ func (l *live) build(station id.Station, at hlc.Time, epoch uint64, tx *transact
 	return c
 }
 
-// applied moves on behind a commit. The values of its state changes are in l already.
+// applied updates l for a submitted commit. The new values are already in l, but have no stamps yet.
 func (l *live) applied(c *storage.Commit) {
 	if c.Incarnation > max(l.info.Incarnation, 1) {
 		l.clear()
@@ -110,7 +109,7 @@ func (l *live) applied(c *storage.Commit) {
 		change := &c.State[i]
 		l.state.apply(change.Key, item{change.Value, change.Stamp}, change.Deleted)
 	}
-	for i := range c.Files { // which have their bytes from now on
+	for i := range c.Files { // from now on their content is read by name, not from the upload
 		l.files.apply(c.Files[i].Name, file{File: c.Files[i].File}, c.Files[i].Deleted)
 	}
 	l.forgot(c.Forget)
@@ -127,10 +126,10 @@ func (l *live) applied(c *storage.Commit) {
 	}
 }
 
-// page reads the live state, and says whether other rows follow.
+// page returns a page of the state, and whether more rows follow.
 func (l *live) page(q model.StateQuery) (page []model.StateRow, more bool) {
 	if group := q.Group(q.After); group != "" && !q.Reverse {
-		q.After = group + "\xff" // behind all of its keys, which are UTF-8
+		q.After = group + "\xff" // sorts after all keys in the group, because keys are UTF-8
 	}
 	last := ""
 	l.scan(q.Prefix, q.After, q.Reverse, func(key string, value []byte) bool {

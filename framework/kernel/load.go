@@ -9,13 +9,13 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Load is what a Dispatcher has to do at one moment.
+// Load is a snapshot of a Dispatcher's workload.
 type Load struct {
-	Waiting      int // calls in mailboxes
-	Longest      int // of them, in the fullest mailbox
-	Running      int // scripts
-	VMs          int // warm, or running
-	PendingBytes int // bytes of commits that storage has not answered for
+	Waiting      int // calls queued in all mailboxes
+	Longest      int // calls queued in the fullest mailbox
+	Running      int // running scripts
+	VMs          int // cached and running VMs
+	PendingBytes int // bytes of commits that storage has not answered
 	Warm         int // bytes of warm objects, see Limits.Warm
 }
 
@@ -25,7 +25,7 @@ func (d *Dispatcher) mailboxes() []*object {
 	return slices.Collect(maps.Values(d.objects))
 }
 
-// Load looks at all objects: some microseconds for each hundred.
+// Load returns the current workload. It visits every mailbox, which takes a few microseconds per hundred objects.
 func (d *Dispatcher) Load() Load {
 	l := Load{Running: int(d.slots.held.Load()), VMs: int(d.vms.Load())}
 	for _, o := range d.mailboxes() {
@@ -77,7 +77,7 @@ func (o *object) backlog() Backlog {
 	return b
 }
 
-// Status says what an object does now, past its mailbox.
+// Status returns an object's current activity without waiting in its mailbox.
 func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 	o, err := d.inService(name)
 	if err != nil {
@@ -85,6 +85,11 @@ func (d *Dispatcher) Status(name id.Object) (model.Status, error) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	// Nobody works for an object that is not busy, so its state may be looked at.
-	return model.Status{Running: o.busy || o.waiting+o.running > 0, Queued: len(o.queue), Warm: o.busy || o.live != nil, Retries: int(o.retries.Load())}, nil
+	// o.live is read only if the object is not busy, when no worker can change it.
+	return model.Status{
+		Running: o.busy || o.waiting+o.running > 0,
+		Queued:  len(o.queue),
+		Warm:    o.busy || o.live != nil,
+		Retries: int(o.retries.Load()),
+	}, nil
 }

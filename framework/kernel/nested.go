@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Invoke implements model.Object. While it waits the caller has no slot.
+// Invoke implements model.Object. The calling script releases its slot while it waits.
 func (tx *transaction) Invoke(c model.Call) (model.Result, error) {
 	d := tx.o.d
 	if err := tx.beginWrite(); err != nil {
@@ -33,8 +33,7 @@ func (tx *transaction) Invoke(c model.Call) (model.Result, error) {
 	return r, err
 }
 
-// IsUnexpected reports an error whose cause the station's log should tell, since
-// nobody else does.
+// IsUnexpected reports whether err belongs in the station's log, because its cause is not reported anywhere else.
 func IsUnexpected(err error) bool {
 	switch errs.KindOf(err) {
 	case errs.Internal, errs.Corrupt, errs.Unknown, errs.OutOfSequence, errs.StaleEpoch:
@@ -56,7 +55,7 @@ func (tx *transaction) invoke(c model.Call) (model.Result, error) {
 	defer cancel()
 	d.slots.release()
 	defer func() { tx.slotless = d.slots.acquire(ctx) != nil }()
-	// What leaves the object may tell of everything that it has committed.
+	// The call may reveal anything that this object has committed, so that must be durable first.
 	if err := tx.o.latest.acknowledged(ctx); err != nil {
 		return model.Result{}, err
 	}
@@ -78,10 +77,10 @@ func (tx *transaction) invoke(c model.Call) (model.Result, error) {
 	return r, err
 }
 
-// homeOf gives the station that runs a call. An object has one home, whichever station the
-// call names; of a station on its own others cannot be named.
+// homeOf returns the station that runs a call. In a cluster that is the object's home, whichever station the call
+// names. On a standalone station, naming another one is an error.
 func (d *Dispatcher) homeOf(c model.Call) (id.Station, error) {
-	if d.dryRun != nil { // of which all run here
+	if d.dryRun != nil { // a dry run makes all calls locally
 		_, err := d.dryRun.station.homeOf(c)
 		return d.Station, err
 	}
@@ -94,12 +93,12 @@ func (d *Dispatcher) homeOf(c model.Call) (id.Station, error) {
 	return cmp.Or(d.Peers.Home(c.Object), d.Station), nil
 }
 
-// remoteDeadlockTime is how long a call from another station waits for an object that waits for another
-// station itself. The two may wait for each other, which neither station can see.
+// remoteDeadlockTime is how long a call from another station waits for an object that is itself waiting for another
+// station. The two may be deadlocked, which neither station can detect.
 const remoteDeadlockTime = time.Second
 
-// suspectsDeadlock waits for a queued task, and reports whether it gave up since the object waits for
-// another station.
+// suspectsDeadlock waits for a queued nested call from another station. It withdraws the call and returns true if the
+// object is itself waiting for another station after remoteDeadlockTime.
 func (o *object) suspectsDeadlock(t *task) bool {
 	if t.call == nil || len(t.call.Chain) == 0 || t.caller != nil {
 		return false
@@ -115,7 +114,7 @@ func (o *object) suspectsDeadlock(t *task) bool {
 	}
 }
 
-// awaitsRemote reports whether the running call waits for another station, be it through other objects of this one.
+// awaitsRemote reports whether the running call is waiting for another station, directly or through local objects.
 func (o *object) awaitsRemote() bool {
 	o.d.graph.Lock()
 	defer o.d.graph.Unlock()
@@ -127,7 +126,7 @@ func (o *object) awaitsRemote() bool {
 	return true
 }
 
-// harmless reports that a call which gave this error changed nothing.
+// harmless reports whether err proves that the call changed nothing.
 func harmless(err error) bool {
 	switch errs.KindOf(err) {
 	case errs.NotFound, errs.Invalid, errs.MethodNotAllowed, errs.Busy, errs.Loop, errs.Source, errs.Unavailable:
@@ -136,8 +135,8 @@ func harmless(err error) bool {
 	return false
 }
 
-// abandoned is the error of a nested call that its caller no longer waits for. The
-// caller's script sees none of it: it ends.
+// abandoned returns the error for a nested call whose caller has stopped waiting. The calling script ends and never
+// sees it.
 func abandoned() error {
 	return errs.New(errs.Timeout, "", "The call that made this one ended before it was answered.")
 }
@@ -158,8 +157,8 @@ func (t *task) outcome(err error) error {
 	return err
 }
 
-// link takes a task into the mailbox. Of a nested one it notes for whom its caller waits. Errors: errs.Loop (call_deadlock)
-// where the mailbox waits for that of t.from, be it through others; enqueue's.
+// link is enqueue with deadlock detection. For a nested call it adds an edge to the wait-for graph, or returns
+// errs.Loop (call_deadlock) if the object is directly or indirectly waiting for t.caller.
 func (o *object) link(t *task) (source Source, free bool, err error) {
 	if t.caller == nil {
 		return o.enqueue(t)
@@ -169,7 +168,9 @@ func (o *object) link(t *task) (source Source, free bool, err error) {
 	defer g.Unlock()
 	for at := o; ; at = at.awaits.object {
 		if at == t.caller {
-			return Source{}, false, errs.New(errs.Loop, "call_deadlock", "The objects %q and %q wait for each other: the call cannot run before the one that makes it has ended.", t.caller.id, o.id)
+			return Source{}, false, errs.New(errs.Loop, "call_deadlock",
+				"The objects %q and %q wait for each other: the call cannot run before the one that makes it has ended.",
+				t.caller.id, o.id)
 		}
 		if at.awaits == nil {
 			break
@@ -181,7 +182,7 @@ func (o *object) link(t *task) (source Source, free bool, err error) {
 	return source, free, err
 }
 
-// unlink notes that the caller of a nested call waits for no mailbox any more.
+// unlink removes a nested call's edge from the wait-for graph.
 func (t *task) unlink() {
 	if t.caller == nil {
 		return

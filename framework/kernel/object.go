@@ -16,62 +16,62 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// object is one mailbox. A goroutine works through its tasks while there are
-// any; what only that goroutine touches needs no lock.
+// object is an object's mailbox and in-memory state. One goroutine at a time, the worker, runs its tasks. Fields that
+// only the worker uses need no lock.
 type object struct {
 	d  *Dispatcher
 	id id.Object
 
-	retries     atomic.Uint64 // calls that ran twice
-	readsLog    atomic.Bool   // scripts read its log: entries count as changes
-	callsRemote atomic.Bool   // the running call waits for another station
-	epoch       atomic.Uint64 // in which the object was opened
-	openings    atomic.Uint64 // counts how often it was opened
+	retries     atomic.Uint64 // number of calls that were rerun
+	readsLog    atomic.Bool   // a script has read the log, so log entries count as changes
+	callsRemote atomic.Bool   // the running call is waiting for another station
+	epoch       atomic.Uint64 // the epoch passed to Open
+	openings    atomic.Uint64 // number of times that the object was opened
 
 	mu       sync.Mutex
 	source   Source
 	queue    []*task
-	busy     bool         // a goroutine works through the queue
-	inflight int          // commits that storage has not answered
-	drained  signal       // there is none any more
-	failed   *live        // the state whose commits storage did not take, and that must not be used again
-	state    serviceState // whether calls run
-	dropped  bool         // the object was deleted, and another mailbox takes the place of this one
-	version  uint64       // of the data in memory: another one after each change
-	waiting  int          // calls that are aside and wait
-	running  int          // calls that are aside and run on
+	busy     bool         // the mailbox has a worker
+	inflight int          // number of commits that storage has not answered
+	drained  signal       // sent when inflight reaches 0
+	failed   *live        // a state that must not be reused, because storage rejected its commits
+	state    serviceState // whether the object accepts calls
+	dropped  bool         // the object was deleted and this mailbox is obsolete
+	version  uint64       // incremented whenever the data in memory changes
+	waiting  int          // number of detached calls that are waiting
+	running  int          // number of detached calls that are computing or hold much memory
 	spares   []warmVM
 	lock     *detachedCall // the detached call that holds the write lock, or nil
 	since    time.Time     // when the object last stopped running here, or when the mailbox was created
-	fetching chan struct{} // see fetches; nil before the first
+	fetching chan struct{} // see fetches; nil until first used
 
-	awaits *task // the nested call whose mailbox the running call waits for; guarded by d.graph
+	awaits *task // the nested call that the running call is waiting for; guarded by d.graph
 
-	idleEntry *list.Element // in the list of warm objects; guarded by d.warm, as are
-	weight    int           // what d.warm counts of it
-	large     bool          // its VM holds of the budget of all VMs
+	idleEntry *list.Element // element of warmCache.all; this group is guarded by d.warm.mu
+	weight    int           // bytes counted in warmCache.bytes
+	large     bool          // the VM counts toward the memory budget of all scripts
 
-	// For the working goroutine alone, or for whoever makes a resting object cold. Both hold mu to write live, its info,
-	// and latest, which others may read.
+	// The remaining fields belong to the worker, or to the goroutine that evicts an idle object. Both hold mu to write
+	// live, live.info and latest, so that others can read them.
 	live            *live         // nil while the object is cold
-	vm              warmVM        // none until needed
+	vm              warmVM        // empty until needed
 	latest          *pending      // the newest commit, acknowledged or not
-	logged          time.Time     // of the newest log entry since the start
-	session         writeSession  // that the next commit belongs to, if none of this has changed
-	failureLogLimit *rate.Limiter // failures in the station's log; nil before the first
+	logged          time.Time     // time of the newest log entry since the station started
+	session         writeSession  // the current write session, see startSession
+	failureLogLimit *rate.Limiter // limits script failures in the station's log; nil until first used
 	load            load
-	planned         uint64    // the version whose schedules the object has, see plan
-	plannedAt       time.Time // when plan looked last
+	planned         uint64    // the source version whose schedules are stored, see plan
+	plannedAt       time.Time // when plan last ran
 }
 
-// warmVM is a VM, nil for none.
+// warmVM is a cached VM. Its VM field is nil if there is none.
 type warmVM struct {
 	VM
 	source  uint64 // the source version that it runs
-	version uint64 // the object's version that its locals may know of: it answers for no other
+	version uint64 // the object.version that its locals reflect; it must not serve any other
 }
 
-// load is how long a source version takes to load: its shortest load, as others take longer on a busy machine.
+// load records the shortest load time of a source version. Longer ones only show that the machine was busy.
 type load struct {
 	source uint64
 	took   time.Duration
@@ -87,12 +87,11 @@ func (o *object) serving() bool {
 	return o.source.Program != nil
 }
 
-// do runs a task between two others, waits until what it depends on is durable,
-// and gives its error. Where the mailbox is free the task runs on the goroutine of
-// its caller, which has nothing else to do; no other is woken for it.
+// do runs a task in the mailbox, waits until the commits that it depends on are durable, and returns its error. If the
+// mailbox is free, the task runs on the caller's goroutine, which avoids waking another one.
 func (o *object) do(t *task) error {
 	t.object = o
-	due := t.deadline // which changes if the call runs again
+	due := t.deadline // t.deadline changes if the call is rerun
 	source, free, err := o.link(t)
 	if err != nil {
 		if err = o.awaitOpen(t, err); err != nil {
@@ -107,20 +106,21 @@ func (o *object) do(t *task) error {
 		return t.outcome(t.awaitDurable())
 	}
 	if o.suspectsDeadlock(t) {
-		return errs.New(errs.Loop, "call_deadlock", "The object %q waits for another station, which may wait for this call: it was not made.", o.id)
+		return errs.New(errs.Loop, "call_deadlock",
+			"The object %q waits for another station, which may wait for this call: it was not made.", o.id)
 	}
 	if why := waitUntil(t.ctx, due, t.ended); why != nil {
 		if o.withdraw(t) {
 			t.unlink()
 			return tooLate(why, "The call waited too long for the calls before it.")
 		}
-		<-t.ended // it has begun, and ends with its own deadline
+		<-t.ended // it has started, and will end by its own deadline
 	}
 	return t.outcome(t.awaitDurable())
 }
 
-// enqueue takes a task into the mailbox. Where that was free nobody works for the
-// object, and the caller runs the task, with the source that it gives.
+// enqueue adds a task to the mailbox. If the mailbox is free, the caller becomes the worker and must run the task with
+// the returned source.
 func (o *object) enqueue(t *task) (source Source, free bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -154,7 +154,7 @@ func (o *object) tooMany(n int) error {
 	return e
 }
 
-// behind gives the place in the queue behind all tasks of a rank. The caller holds o.mu.
+// behind returns the queue index after all tasks of rank r or higher. The caller holds o.mu.
 func (o *object) behind(r rank) int {
 	if r == rankNew {
 		return len(o.queue)
@@ -165,7 +165,7 @@ func (o *object) behind(r rank) int {
 	return len(o.queue)
 }
 
-// withdraw takes a task out of the queue, and says whether it was still there.
+// withdraw removes a task from the queue and reports whether it was still there.
 func (o *object) withdraw(t *task) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -176,18 +176,18 @@ func (o *object) withdraw(t *task) bool {
 	return i >= 0
 }
 
-// isBusy reports whether somebody works for the object.
+// isBusy reports whether the object has a worker or a detached call.
 func (o *object) isBusy() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.busy || o.waiting+o.running > 0
 }
 
-// runAlone runs a task on the goroutine of its caller. What came meanwhile gets a
-// goroutine of its own: nobody waits for the calls of others.
+// runAlone runs a task on its caller's goroutine. Tasks that arrive meanwhile go to a new goroutine, so that the caller
+// does not wait for them.
 func (o *object) runAlone(t *task, source Source) {
 	defer func() {
-		if p := recover(); p != nil { // a fault of the kernel; whoever recovers above would go on with an object that never rests
+		if p := recover(); p != nil { // a kernel bug: crash, because a caller that recovered would leave the mailbox busy forever
 			stack := debug.Stack()
 			go panic(fmt.Sprintf("%v\n\n%s", p, stack))
 			select {}
@@ -202,7 +202,7 @@ func (o *object) runAlone(t *task, source Source) {
 	}
 }
 
-// handOff has another goroutine go on with the mailbox.
+// handOff starts a new worker for the queued tasks, if there are any.
 func (o *object) handOff() {
 	if next, source := o.next(); next != nil {
 		go o.run(next, source)
@@ -211,11 +211,11 @@ func (o *object) handOff() {
 	o.d.warm.trim()
 }
 
-// run works through the mailbox, beginning with t, until it is empty or a call that steps aside has another goroutine do that.
+// run runs t and then the queued tasks, until none is runnable or a call detaches and hands off the mailbox.
 func (o *object) run(t *task, source Source) {
 	for t != nil {
 		o.perform(t, source)
-		t.unlink() // before the next task runs, for which nobody here waits
+		t.unlink() // before the next task runs, which t's caller is not waiting for
 		if t.leftMailbox {
 			t.releaseMailbox()
 			close(t.ended)
@@ -254,8 +254,7 @@ func (o *object) next() (*task, Source) {
 	return t, o.source
 }
 
-// dropFailedState drops a state that storage does not share. The caller holds o.mu, and
-// works for the object.
+// dropFailedState discards the state in memory if storage does not match it. The caller is the worker and holds o.mu.
 func (o *object) dropFailedState() {
 	if o.failed == nil {
 		return
@@ -268,20 +267,19 @@ func (o *object) dropFailedState() {
 	o.failed = nil
 }
 
-// reload has the next task read the state from storage again.
+// reload makes the next task read the state from storage again.
 func (o *object) reload() { o.fail(o.live) }
 
-// resolved is called by the pipeline once a commit's outcome is known, and tells who
-// waits for that.
+// resolved wakes the waiters of a commit. The pipeline calls it once the outcome is known.
 func (o *object) resolved(p *pending) {
 	switch {
 	case p.dueChanged && p.err == nil:
 		o.d.Jobs.Due(o.id, p.commit.Due)
-	case p.dueChanged: // it may be stored all the same
+	case p.dueChanged: // the commit may have been stored despite the error
 		o.d.Jobs.Wake(o.id)
 	}
 	o.mu.Lock()
-	close(p.done) // before anybody can read the state again
+	close(p.done) // before the state can be reloaded
 	if o.inflight--; o.inflight == 0 {
 		o.drained.send()
 	}
@@ -292,10 +290,10 @@ func (o *object) resolved(p *pending) {
 	o.d.warm.trim()
 }
 
-// signal tells those who wait for something that happens again and again. Whoever uses it has a lock.
+// signal broadcasts a recurring event. Its user must guard it with a lock.
 type signal struct{ c chan struct{} }
 
-// wait gives a channel that is closed at the next send.
+// wait returns a channel that the next send closes.
 func (s *signal) wait() <-chan struct{} {
 	if s.c == nil {
 		s.c = make(chan struct{})

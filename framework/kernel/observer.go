@@ -29,8 +29,8 @@ type Observer interface {
 type CallEvent struct {
 	Call    *model.Call
 	Memo    *model.Memo
-	Version uint64 // of the script that ran, or 0 if none did
-	Status  int    // of the script's response, or 0 after an error
+	Version uint64 // version of the script that ran, or 0 if none did
+	Status  int    // status of the script's response, or 0 after an error
 	Err     error
 	Started time.Time
 	Ended   time.Time

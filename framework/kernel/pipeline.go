@@ -12,12 +12,12 @@ import (
 
 const (
 	maxBatch    = 16 << 20 // bytes of commits in one batch
-	largeCommit = 1 << 20  // one of more bytes has a batch of its own
-	// minSecondBatch is how many commits are worth a second batch while storage still has the first.
+	largeCommit = 1 << 20  // bytes above which a commit gets its own batch
+	// minSecondBatch is the number of waiting commits that justifies a second batch while the first is in flight.
 	minSecondBatch = 16
 )
 
-// pending is a commit on its way to storage.
+// pending is a commit that was passed to the pipeline.
 type pending struct {
 	o      *object
 	live   *live // the state that it builds on
@@ -25,35 +25,36 @@ type pending struct {
 	size   int
 
 	done chan struct{} // closed once err is set
-	err  error         // nil: durable
+	err  error         // nil if the commit is durable
 
-	replicated bool   // another station made it
-	dueChanged bool   // it changes when the object is due
-	sessions   string // of the object with it
+	replicated bool   // it comes from another station
+	dueChanged bool   // it changes the object's due time
+	sessions   string // the object's write sessions after this commit
 }
 
-// pipeline sends the commits of all objects to storage in batches. While one is on its way the next
-// gathers. The order of an object's commits is the order in which they were added; but those of other
-// objects take turns with large commits, which may take storage most of a second.
+// pipeline implements group commit: it sends the commits of all objects to storage in batches, and collects the next
+// batch while one is in flight. Each object's commits keep their order. A large commit can take most of a second, so
+// large commits alternate with batches from other objects.
 type pipeline struct {
 	store    Store
 	log      *slog.Logger
 	limit    int
 	observer Observer
 
-	replicate func([]storage.Commit) // Options.Committed
+	replicate func([]storage.Commit) // Options.Replicate
 
 	mu        sync.Mutex
 	waiting   []*pending
-	bytes     int           // of waiting commits and those on their way
-	inflight  int           // batches on their way, at most two
-	overtaken bool          // a batch has gone before the oldest commit, which is large
-	sending   bool          // a goroutine hands batches over, and looks for more before it leaves
-	closed    chan struct{} // closed once nothing is on its way; nil until the pipeline is closed
-	entries   entries       // of all objects
+	bytes     int           // size of the waiting and in-flight commits
+	inflight  int           // batches in flight, at most two
+	overtaken bool          // a batch has overtaken the oldest commit, which is large
+	sending   bool          // a goroutine is in send, and checks for more commits before it returns
+	closed    chan struct{} // nil before close; closed once the pipeline has drained
+	entries   entries
 }
 
-// add takes a commit, or refuses it where too much is waiting. Its caller calls send next, holding no lock.
+// add queues a commit, or rejects it if too many bytes are pending. The caller must then call send without holding a
+// lock.
 func (p *pipeline) add(c *pending) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -61,7 +62,8 @@ func (p *pipeline) add(c *pending) error {
 		return errs.New(errs.Unavailable, "stopping", "The station is stopping; nothing was changed.")
 	}
 	if p.bytes > 0 && p.bytes+c.size > p.limit {
-		return errs.New(errs.Unavailable, "storage_behind", "The storage is behind with %d bytes of changes; nothing was changed. Try again shortly.", p.bytes)
+		return errs.New(errs.Unavailable, "storage_behind",
+			"The storage is behind with %d bytes of changes; nothing was changed. Try again shortly.", p.bytes)
 	}
 	p.entries.number(c)
 	p.bytes += c.size
@@ -69,8 +71,7 @@ func (p *pipeline) add(c *pending) error {
 	return nil
 }
 
-// close takes nothing more and waits for what is on its way. Its error is ctx's, where
-// that ends first.
+// close rejects further commits and waits for the pending ones. It returns ctx.Err() if ctx ends first.
 func (p *pipeline) close(ctx context.Context) error {
 	p.mu.Lock()
 	if p.closed == nil {
@@ -86,14 +87,14 @@ func (p *pipeline) close(ctx context.Context) error {
 	}
 }
 
-// closeIfIdle ends a closed pipeline that has nothing left. The caller holds p.mu.
+// closeIfIdle completes a close once the pipeline has drained. The caller holds p.mu.
 func (p *pipeline) closeIfIdle() {
 	if p.closed != nil && p.inflight == 0 && len(p.waiting) == 0 {
 		close(p.closed)
 	}
 }
 
-// send hands over the batches that can go. One goroutine at a time does, so they reach storage in their order.
+// send submits the batches that are ready. Only one goroutine sends at a time, so batches reach storage in order.
 func (p *pipeline) send() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -111,7 +112,7 @@ func (p *pipeline) send() {
 	p.sending = false
 }
 
-// next takes out the oldest commits. If the oldest is a large one, others go first every second time.
+// next removes and returns the next batch. If the oldest commit is large, one batch of other commits may overtake it.
 func (p *pipeline) next() []*pending {
 	n, size := 0, 0
 	for n < len(p.waiting) && p.waiting[n].size <= largeCommit && size+p.waiting[n].size <= maxBatch {
@@ -131,8 +132,7 @@ func (p *pipeline) next() []*pending {
 	return batch
 }
 
-// overtake takes out a batch of the commits that are not large and not behind another of
-// their own object.
+// overtake removes and returns a batch of small commits that do not follow a skipped commit of the same object.
 func (p *pipeline) overtake() (batch []*pending) {
 	behind, size := map[*object]bool{}, 0
 	var rest []*pending
@@ -148,15 +148,14 @@ func (p *pipeline) overtake() (batch []*pending) {
 	return batch
 }
 
-// submit hands a batch to storage. Who brings its answer goes on with what waits.
+// submit passes a batch to storage. The goroutine that delivers the results sends the next batch.
 func (p *pipeline) submit(batch []*pending) {
 	commits := make([]storage.Commit, len(batch))
 	for i, c := range batch {
 		commits[i] = c.commit
 	}
-	// No deadline: whether the batch landed is known only from storage's answer
-	// or its death, and until then nothing may be loaded that it could still
-	// change. Callers have deadlines of their own, and the limit bounds what waits.
+	// There is no deadline: only storage's response or its death shows whether the batch was stored, and until then its
+	// objects must not be reloaded. Callers have their own deadlines, and p.limit bounds the backlog.
 	began := time.Now()
 	p.store.Begin(commits, func(results []error) {
 		p.complete(batch, BatchEvent{Commits: commits, Errors: results, Took: time.Since(began)})
@@ -186,7 +185,7 @@ func (p *pipeline) complete(batch []*pending, e BatchEvent) {
 	p.resolve(batch)
 }
 
-// replicateBatch hands over what calls have changed, see Options.Committed.
+// replicateBatch passes this station's durable data commits to Options.Replicate.
 func (p *pipeline) replicateBatch(batch []*pending) {
 	var commits []storage.Commit
 	for _, c := range batch {
@@ -200,8 +199,7 @@ func (p *pipeline) replicateBatch(batch []*pending) {
 	}
 }
 
-// fail breaks the object of a commit that was not stored, and takes back the
-// commits that were made on top of it and have not been sent.
+// fail invalidates the state of a failed commit, and fails the unsent commits that build on it.
 func (p *pipeline) fail(c *pending) {
 	c.o.fail(c.live)
 	p.mu.Lock()
@@ -220,42 +218,43 @@ func (p *pipeline) fail(c *pending) {
 	p.resolve(dropped)
 }
 
-// builtOn is the error of a commit behind one that was not stored.
+// builtOn returns the error for a commit that follows a failed one.
 func builtOn(err error) error {
-	return errs.Wrap(errs.Unavailable, "kernel.Commit", err, "An earlier change of the object could not be stored, and this one builds on it; it was not stored. Try again.")
+	return errs.Wrap(errs.Unavailable, "kernel.Commit", err,
+		"An earlier change of the object could not be stored, and this one builds on it; it was not stored. Try again.")
 }
 
-// resolve tells those who wait that the outcome of commits is known. Their bytes
-// count no more by then: nobody is refused for a change that was answered.
+// resolve wakes the waiters of commits whose outcome is known. It releases their bytes first, so that a finished commit
+// never causes the next one to be rejected.
 func (p *pipeline) resolve(list []*pending) {
 	p.mu.Lock()
 	p.bytes -= sizeOfAll(list)
 	p.mu.Unlock()
 	for _, c := range list {
-		// The newest one of an object stays, maybe for long. Of what it holds
-		// nobody reads more than the names of its uploads.
+		// An object keeps its newest commit indefinitely, but only the upload IDs are still needed.
 		c.commit.State, c.commit.Entries, c.commit.Version = nil, nil, nil
 		c.o.resolved(c)
 	}
 }
 
-// uncertain gives the error of a commit as its callers get it, whatever storage called
-// it: a 503 where storage says that it was not stored, else a 504.
+// uncertain translates a storage error for the commit's callers: to a 503 if the commit is known not to be stored, and
+// otherwise to a 504.
 func (p *pipeline) uncertain(c *storage.Commit, err error) error {
 	e := errs.From(err)
 	switch e.Kind {
 	case errs.Unavailable, errs.Unknown, errs.StaleEpoch:
 		return err
-	case errs.OutOfSequence: // it was on its way when one before it failed
+	case errs.OutOfSequence: // it was in flight when an earlier commit failed
 		return builtOn(err)
 	case errs.Invalid, errs.TooLarge:
-		if e.Code == "no_upload" { // storage was started again since the bytes came, or an hour has passed; or storage does not take it for what it gave
+		if e.Code == "no_upload" { // the upload has expired, storage has restarted, or storage does not recognize the ID
 			p.log.Warn("uploaded bytes are gone", "object", c.Object, "request_id", c.RequestID, "error", err)
 			return uploadLost("kernel.Commit", err)
 		}
-		// The kernel made a commit that it should not have.
+		// An invalid commit is a kernel bug.
 		p.log.Error("storage refused a commit", "object", c.Object, "sequence", c.Sequence, "request_id", c.RequestID, "error", err)
-		return errs.Wrap(errs.Unavailable, "kernel.Commit", err, "The storage refused the change, and nothing was stored; the station's log says why.")
+		return errs.Wrap(errs.Unavailable, "kernel.Commit", err,
+			"The storage refused the change, and nothing was stored; the station's log says why.")
 	}
 	return errs.Wrap(errs.Unknown, "kernel.Commit", err, "The change was not acknowledged and may or may not have been stored.")
 }
@@ -267,7 +266,7 @@ func sizeOfAll(list []*pending) (n int) {
 	return n
 }
 
-// sizeOf is about how many bytes a commit has on its way.
+// sizeOf returns the approximate encoded size of a commit in bytes.
 func sizeOf(c *storage.Commit) int {
 	n := 128
 	for i := range c.State {

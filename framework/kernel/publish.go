@@ -13,13 +13,13 @@ import (
 type Publication struct {
 	Object   id.Object
 	Version  storage.Version
-	Program  Program // what runs; nil leaves the object out of service, as modules are
-	FromFile bool    // the object's script file holds the text
+	Program  Program // nil leaves the object out of service, as for a module
+	FromFile bool    // the object's script file contains this version
 }
 
-// Publish puts a source version into service, and stores it unless that was done before. That
-// the file holds that version is stored with it. Errors: what storage gives; nothing has changed
-// then, except after errs.Unknown.
+// Publish stores a source version, unless it is already stored, and puts it into service. With FromFile, the same
+// commit records that the script file contains it. After a storage error nothing has changed, unless it is
+// errs.Unknown.
 func (d *Dispatcher) Publish(ctx context.Context, p Publication) error {
 	number := p.Version.Number
 	err := d.runInternal(ctx, p.Object, func(_ context.Context, o *object) (*pending, error) {
@@ -41,8 +41,8 @@ func (d *Dispatcher) Publish(ctx context.Context, p Publication) error {
 	return err
 }
 
-// SetWorking notes which version an object's script file holds. Errors:
-// errs.Invalid where there is no such version, and what storage gives.
+// SetWorking records which version an object's script file contains. It returns errs.Invalid if there is no such
+// version, or a storage error.
 func (d *Dispatcher) SetWorking(ctx context.Context, name id.Object, number uint64) error {
 	return d.runInternal(ctx, name, func(_ context.Context, o *object) (*pending, error) {
 		switch {
@@ -55,11 +55,10 @@ func (d *Dispatcher) SetWorking(ctx context.Context, name id.Object, number uint
 	})
 }
 
-// Imported gives what storage has of an object that was imported past the mailbox,
-// and makes the object go on from that.
+// Imported reloads an object that was imported directly into storage, and returns its stored info.
 func (d *Dispatcher) Imported(ctx context.Context, name id.Object) (storage.ObjectInfo, error) {
 	err := d.runInternal(ctx, name, func(_ context.Context, o *object) (*pending, error) {
-		o.reload() // what is in memory may be from before the import
+		o.reload() // the state in memory may predate the import
 		return nil, nil
 	})
 	if err != nil {
@@ -68,12 +67,12 @@ func (d *Dispatcher) Imported(ctx context.Context, name id.Object) (storage.Obje
 	return d.Info(ctx, name)
 }
 
-// runInternal does something of the station's own between two calls of an object, in service or not.
+// runInternal runs the station's own work ahead of an object's queued calls. The object need not be in service.
 func (d *Dispatcher) runInternal(ctx context.Context, name id.Object, work func(context.Context, *object) (*pending, error)) error {
 	return d.onMailbox(ctx, name, task{rank: rankInternal, work: work})
 }
 
-// onMailbox runs a task of an object, which gets a mailbox if it has none.
+// onMailbox runs a task in an object's mailbox, creating the mailbox if necessary.
 func (d *Dispatcher) onMailbox(ctx context.Context, name id.Object, t task) error {
 	for {
 		try := t
@@ -84,18 +83,16 @@ func (d *Dispatcher) onMailbox(ctx context.Context, name id.Object, t task) erro
 	}
 }
 
-// deleted is the Program of an object whose deletion is on its way to storage: calls go through the
-// mailbox, so that what they learn waits for storage as all answers do.
+// deleted is the Program of an object whose deletion is not yet durable. Calls still pass through the mailbox, so their
+// "not found" waits for storage like any other result.
 type deleted struct{ object id.Object }
 
 func (d deleted) NewVM(func()) (VM, error) { return nil, NotInService(d.object) }
 func (deleted) HasSchedules() bool         { return false }
 func (deleted) Recorded() bool             { return false }
 
-// Delete begins another life of an object, with nothing in it, and takes it out of
-// service. Calls that came before end before, and those behind it are
-// errs.NotFound. Errors: what storage gives. The object is in service as it was then,
-// except after errs.Unknown.
+// Delete starts a new, empty incarnation of an object and takes it out of service. Earlier calls finish first, and
+// later ones return errs.NotFound. After a storage error the object stays in service, unless the error is errs.Unknown.
 func (d *Dispatcher) Delete(ctx context.Context, name id.Object) error {
 	var was Source
 	err := d.onMailbox(ctx, name, task{exclusive: true, work: func(_ context.Context, o *object) (*pending, error) {
@@ -107,7 +104,7 @@ func (d *Dispatcher) Delete(ctx context.Context, name id.Object) error {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		if d.StartEpoch != nil {
-			o.state = stateUnstarted // the next life has another line
+			o.state = stateUnstarted // the next incarnation has its own lineage
 		}
 		if was = o.source; was.Program != nil {
 			o.source.Program = deleted{name}
@@ -123,7 +120,7 @@ func (d *Dispatcher) Delete(ctx context.Context, name id.Object) error {
 	return err
 }
 
-// checkService says why an object answers nothing: it is being deleted, or was taken out of service since it was found.
+// checkService returns an error if the object is being deleted, or was withdrawn after it was looked up.
 func (o *object) checkService() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -133,8 +130,8 @@ func (o *object) checkService() error {
 	return nil
 }
 
-// clear empties the state for another life. The table of files is there, though
-// empty: storage may not know of the new life yet.
+// clear empties the state for a new incarnation. It sets an empty file table rather than nil, because storage may still
+// have the old incarnation's files.
 func (l *live) clear() {
 	files := newTable[file]()
 	l.state, l.files = newTable[item](), &files

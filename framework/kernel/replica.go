@@ -14,8 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// position gives the one that a commit of this station is stored with. What brings no data is no
-// part of the line.
+// position returns the position to store with a local commit. Commits without data do not advance it.
 func (l *live) position(c *storage.Commit, epoch uint64) uint64 {
 	at := lineage.PositionOf(l.info)
 	if hasData(c) {
@@ -26,7 +25,7 @@ func (l *live) position(c *storage.Commit, epoch uint64) uint64 {
 
 func hasData(c *storage.Commit) bool { return len(c.State)+len(c.Entries)+len(c.Files) > 0 }
 
-// Tip says how far this station's copy of an object is, once all of that is durable.
+// Tip returns the tip of the local replica of an object, once all of its commits are durable.
 func (d *Dispatcher) Tip(ctx context.Context, name id.Object) (tip lineage.Tip, err error) {
 	err = d.runInternal(ctx, name, func(ctx context.Context, o *object) (_ *pending, err error) {
 		tip, err = o.tip(ctx)
@@ -40,7 +39,13 @@ func (o *object) tip(ctx context.Context) (lineage.Tip, error) {
 		return lineage.Tip{}, err
 	}
 	l := o.live
-	t := lineage.Tip{Position: lineage.PositionOf(l.info), Stamp: l.highest(), Incarnation: lineage.IncarnationOf(l.info.Incarnation), Sessions: l.info.Runs, Due: l.info.Due}
+	t := lineage.Tip{
+		Position:    lineage.PositionOf(l.info),
+		Stamp:       l.highest(),
+		Incarnation: lineage.IncarnationOf(l.info.Incarnation),
+		Sessions:    l.info.Runs,
+		Due:         l.info.Due,
+	}
 	last, err := o.d.Store.Logs(ctx, storage.LogsQuery{Object: o.id, Limit: 1})
 	if len(last.Entries) > 0 {
 		t.Entry = last.Entries[0].ID
@@ -48,11 +53,14 @@ func (o *object) tip(ctx context.Context) (lineage.Tip, error) {
 	return t, err
 }
 
-// ApplyCommit stores what another station has committed on top of this one's copy, which must be at
-// before: one commit, several that were made one, or a Part. Of the commit count State, Entries,
-// which keep their ids, Files, whose uploads are of this station, Stamp, Source, RequestID, Forget, Due,
-// and Position: 0 for a Part that another one follows. Errors: errs.OutOfSequence if the copy is
-// elsewhere; errs.Conflict for an open object; and those of storage.
+// ApplyCommit appends another station's changes to the local replica, whose head must be before. c may be one commit,
+// several merged ones, or a Part.
+//
+// It uses the fields State, Entries, Files, Stamp, Source, RequestID, Forget, Due and Position. Entries keep their IDs,
+// Files must refer to local uploads, and Position is 0 for a Part that is not the last.
+//
+// It returns errs.OutOfSequence if the replica has another head, errs.Conflict if the object is open, or a storage
+// error.
 func (d *Dispatcher) ApplyCommit(ctx context.Context, name id.Object, before lineage.CommitID, c storage.Commit) error {
 	return d.runInternal(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
 		if o.isOpen() {
@@ -80,7 +88,7 @@ func (o *object) applyCommit(ctx context.Context, c storage.Commit) (*pending, e
 	if c.State, err = l.missing(c.State); err != nil {
 		return nil, err
 	}
-	o.dropVM() // a script may remember what it has read
+	o.dropVM() // the script may have cached old data
 	tx := &transaction{o: o}
 	tx.apply(c.State, c.Files)
 	p, err := o.submit(&pending{o: o, live: l, commit: c, size: sizeOf(&c), done: make(chan struct{}), replicated: true}, &c)
@@ -94,7 +102,7 @@ func errNotReplica(name id.Object) error {
 	return errs.New(errs.Conflict, "", "The object %q runs on this station, and takes no commits of another one.", name)
 }
 
-// missing gives the changes that are not here yet.
+// missing returns the changes that the replica does not have yet.
 func (l *live) missing(changes []storage.StateChange) ([]storage.StateChange, error) {
 	out := make([]storage.StateChange, 0, len(changes))
 	for _, c := range changes {
@@ -108,7 +116,7 @@ func (l *live) missing(changes []storage.StateChange) ([]storage.StateChange, er
 	return out, nil
 }
 
-// apply makes changes in memory that were made elsewhere. The table of files is there.
+// apply makes another station's changes in memory. The file table must be loaded.
 func (tx *transaction) apply(state []storage.StateChange, files []storage.FileChange) {
 	for i := range state {
 		c, t := &state[i], &tx.o.live.state
@@ -131,9 +139,9 @@ func (tx *transaction) apply(state []storage.StateChange, files []storage.FileCh
 	}
 }
 
-// Reset empties this station's copy of an object, so that another one's can be stored in its place.
-// Source versions stay, and so does the object's service. Errors: errs.Conflict for an open object;
-// what storage gives. After an error the copy may be empty.
+// Reset empties the local replica of an object so that it can be refilled from another station. The object keeps its
+// source versions and stays in service. Reset returns errs.Conflict if the object is open, or a storage error. After an
+// error the replica may be empty.
 func (d *Dispatcher) Reset(ctx context.Context, name id.Object) error {
 	return d.runInternal(ctx, name, func(ctx context.Context, o *object) (*pending, error) {
 		if o.isOpen() {
@@ -170,12 +178,16 @@ func (o *object) versions(ctx context.Context) (all []storage.Version, err error
 	return all, cmp.Or(err, missing)
 }
 
-// reset gives the commits that begin an incarnation with these source versions and nothing else.
+// reset returns the commits that start a new incarnation containing only the given source versions.
 func (l *live) reset(name id.Object, stamp hlc.Stamp, versions []storage.Version) []storage.Commit {
 	commits := make([]storage.Commit, max(len(versions), 1))
 	for i := range commits {
 		commits[i] = storage.Commit{
-			Object: name, Incarnation: lineage.NextReset(l.info.Incarnation), Sequence: l.info.Sequence + 1 + uint64(i), Stamp: stamp, Position: lineage.NoData,
+			Object:      name,
+			Incarnation: lineage.NextReset(l.info.Incarnation),
+			Sequence:    l.info.Sequence + 1 + uint64(i),
+			Stamp:       stamp,
+			Position:    lineage.NoData,
 		}
 		if len(versions) > 0 {
 			commits[i].Version = &versions[i]
@@ -185,8 +197,8 @@ func (l *live) reset(name id.Object, stamp hlc.Stamp, versions []storage.Version
 	return commits
 }
 
-// storeNow has storage take commits of an object of which no other is on its way. Storage takes a
-// batch whole or not at all, if it does not fail within one.
+// storeNow writes an object's commits directly to storage and waits for them. The object must have no other commit in
+// flight. Storage applies each batch atomically, unless it fails partway through one.
 func (d *Dispatcher) storeNow(commits []storage.Commit) error {
 	for len(commits) > 0 {
 		n, size := 1, sizeOf(&commits[0])

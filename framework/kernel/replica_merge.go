@@ -11,21 +11,22 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Branch is what another copy of an object has beside its line.
+// Branch holds the changes that another replica made after it diverged from this one.
 type Branch struct {
-	Since   hlc.Time // the Stamp of the Tip up to which both are the same
+	Since   hlc.Time // Tip.Stamp of the common ancestor
 	State   []storage.StateChange
-	Files   []storage.FileChange // with uploads of this station
+	Files   []storage.FileChange // must refer to local uploads
 	Entries []storage.Entry
-	Force   bool                            // it is joined whatever the object has changed
-	Record  func(joined bool) storage.Entry // is added to the log behind Entries
+	Force   bool                            // merge even if the changes conflict
+	Record  func(joined bool) storage.Entry // returns a log entry to add after Entries
 
-	Forgotten hlc.Time // of the other copy: it has forgotten the deletions up to this one
+	Forgotten hlc.Time // the other replica has dropped its tombstones up to this stamp
 }
 
-// Join makes a branch one commit of an open object if the object has changed none of the same keys
-// and files since, and both still know what they have deleted since; else the commit has the log entries
-// alone. Jobs of the branch come to those of the home, but the home has gone on with the schedules. Errors are those of a call.
+// Join merges a branch into an open object as one commit, and reports whether it did. It merges if the two sides
+// changed different keys and files, and neither has dropped tombstones since they diverged. Otherwise it commits only
+// the log entries. The branch's jobs are added to the home's, but its schedules are ignored, because the home has
+// continued them. Errors are those of a call.
 func (d *Dispatcher) Join(ctx context.Context, name id.Object, b Branch) (joined bool, err error) {
 	b.State = slices.DeleteFunc(slices.Clone(b.State), func(c storage.StateChange) bool { return jobs.IsSchedule(c.Key) })
 	err = d.onMailbox(ctx, name, task{rank: rankInternal, data: true, work: func(ctx context.Context, o *object) (*pending, error) {
@@ -57,7 +58,7 @@ func (b *Branch) touched() (t lineage.ChangeSet) {
 	return t
 }
 
-// touchedSince gives the keys and files that have changed since a stamp.
+// touchedSince returns the keys and files that changed after a stamp.
 func (o *object) touchedSince(ctx context.Context, since hlc.Time) (t lineage.ChangeSet, err error) {
 	files, err := o.fileTable(ctx)
 	if err != nil {
@@ -66,7 +67,7 @@ func (o *object) touchedSince(ctx context.Context, since hlc.Time) (t lineage.Ch
 	return lineage.ChangeSet{Keys: withoutJobs(o.live.state.since(since)), Files: files.since(since)}, nil
 }
 
-// withoutJobs leaves out the station's own keys, which never stand in the way of a join: both sides may have run the same jobs.
+// withoutJobs removes the reserved keys. They never prevent a merge, because both sides may have run the same jobs.
 func withoutJobs(keys []string) []string {
 	return slices.DeleteFunc(keys, func(key string) bool { return key < jobs.End })
 }

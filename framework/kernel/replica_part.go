@@ -13,30 +13,28 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Part is what this station's copy of an object has, and one that is at an earlier commit of the
-// same line has not.
+// Part is a chunk of the changes that a lagging replica needs in order to catch up with the local one.
 type Part struct {
-	State    []storage.StateChange // in the order of their stamps; a key may have changed several times
-	Files    []storage.File        // all that there are, deleted ones too; none if Large
-	Entries  []storage.Entry       // of the log
-	To       lineage.Tip           // where the other copy is with it
-	More     bool                  // there is more: it begins at To
-	Diverged bool                  // the other copy has commits that this one, which is at To, has not; there is nothing else then
+	State    []storage.StateChange // in stamp order; a key may have changed several times
+	Files    []storage.File        // all files, including tombstones; set only in the last part
+	Entries  []storage.Entry       // log entries
+	To       lineage.Tip           // the receiver's tip after this part
+	More     bool                  // another part follows, starting at To
+	Diverged bool                  // the receiver has commits that the sender lacks; only To, the sender's tip, is also set
 
-	Forgotten hlc.Time // the deletions up to it are not there: see Tip.Misses
+	Forgotten hlc.Time // tombstones up to this stamp were dropped, see lineage.Tip.Misses
 }
 
-// partOverhead is what a change and a log entry count of a Part beside their own bytes.
+// partOverhead is the number of bytes that each change and log entry adds to the size of a Part.
 const partOverhead = 64
 
-// Part gives what has changed since a copy was at a Tip, about so many bytes of it at most. A copy
-// without anything begins with Tip{}. While it gets its parts the object may go on changing: what it
-// has before the last one is no state that the object ever had. Calls wait for a moment, and not
-// while the log is read.
+// Part returns the changes after the tip since, limited to roughly most bytes. An empty replica starts with the zero
+// Tip. The object may keep changing between parts, so the receiver is inconsistent until it has the last one. Calls
+// wait only briefly, because the bulk of the log is read outside the mailbox.
 func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip, most int) (Part, error) {
 	p := &partBuilder{store: d.Store, name: name, room: most, Part: Part{To: since}}
 	p.To.Position, p.To.Sessions = 0, ""
-	if since.Log == "" && since.Entry != (id.Entry{}) { // an entry that is not there was removed since it was old, with all before it
+	if since.Log == "" && since.Entry != (id.Entry{}) { // a missing entry has expired, along with all earlier ones
 		var err error
 		if p.To.Log, err = behindEntry(ctx, p.store, name, since.Entry); err != nil {
 			return Part{}, err
@@ -53,15 +51,16 @@ func (d *Dispatcher) Part(ctx context.Context, name id.Object, since lineage.Tip
 	return p.Part, nil
 }
 
-// partBuilder is a Part that is being made.
+// partBuilder builds a Part.
 type partBuilder struct {
 	Part
 	store Store
 	name  id.Object
-	room  int // for so many bytes more
+	room  int // bytes left
 }
 
-// behindEntry gives the cursor behind an entry of a log, empty if it is not there. It is near the end, so the search begins there.
+// behindEntry returns the log cursor after an entry, or "" if the entry is missing. It searches backward, because the
+// entry is usually recent.
 func behindEntry(ctx context.Context, store Store, object id.Object, entry id.Entry) (cursor string, err error) {
 	for q := (storage.LogsQuery{Object: object, Limit: 16, Places: true}); ; q.Limit = min(8*q.Limit, storage.MaxPage) {
 		page, err := store.Logs(ctx, q)
@@ -79,7 +78,7 @@ func behindEntry(ctx context.Context, store Store, object id.Object, entry id.En
 	}
 }
 
-// readLog adds the entries that follow, as far as there is room.
+// readLog adds the next log entries, as many as fit.
 func (p *partBuilder) readLog(ctx context.Context) error {
 	for q := (storage.LogsQuery{Object: p.name, Limit: storage.MaxPage, Oldest: true, Places: true, Cursor: p.To.Log}); ; {
 		page, err := p.store.Logs(ctx, q)
@@ -102,8 +101,8 @@ func (p *partBuilder) readLog(ctx context.Context) error {
 	}
 }
 
-// finish adds the rest of the log and the changed keys, and if that is all also the files and how far
-// the copy is. No call changes anything meanwhile.
+// finish adds the rest of the log and the changed keys. If they fit, it also adds the files and the final tip. It runs
+// in the mailbox, so the object does not change meanwhile.
 func (p *partBuilder) finish(ctx context.Context, o *object) error {
 	if err := o.checkBoot(ctx); err != nil {
 		return err
@@ -127,8 +126,8 @@ func (p *partBuilder) finish(ctx context.Context, o *object) error {
 	return err
 }
 
-// checkBoot has the object read again if storage was started since: it may have forgotten commits that are still in memory, and a
-// Part must not mix the two.
+// checkBoot reloads the object and returns an error if storage has restarted since the object was loaded. Storage may
+// have lost commits that are still in memory, and a Part must not mix the two states.
 func (o *object) checkBoot(ctx context.Context) error {
 	now, err := o.d.Store.Boot(ctx)
 	if err != nil || now.Number == o.live.boot {
@@ -138,7 +137,7 @@ func (o *object) checkBoot(ctx context.Context) error {
 	return errs.New(errs.Unavailable, "", "The storage was started again, and the object %q is read anew.", o.id)
 }
 
-// changedSince gives the keys that have changed since, and their size.
+// changedSince returns the key changes after a tip, and their total size.
 func (l *live) changedSince(t lineage.Tip) (all []storage.StateChange, size int) {
 	add := func(c storage.StateChange) {
 		if c.Stamp.Time > t.Stamp || c.Stamp.Time == t.Stamp && t.Key != "" && c.Key > t.Key {
@@ -156,7 +155,7 @@ func (l *live) changedSince(t lineage.Tip) (all []storage.StateChange, size int)
 	return all, size
 }
 
-// sortState brings the changes into their order, and leaves out those for which there is no room.
+// sortState sorts the changes by stamp and key, and drops those that do not fit.
 func (p *partBuilder) sortState() {
 	slices.SortFunc(p.State, func(a, b storage.StateChange) int {
 		return cmp.Or(cmp.Compare(a.Stamp.Time, b.Stamp.Time), cmp.Compare(a.Key, b.Key))

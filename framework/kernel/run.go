@@ -32,11 +32,11 @@ func (o *object) perform(t *task, source Source) {
 	o.performCall(t, source)
 }
 
-// loadTime is how long an object's state may take to load. It is longer than a call may wait: if each call began anew, an object with
-// much state would never answer on a slow disk.
+// loadTime is the time limit for loading an object's state. It exceeds a call's limit: if every call restarted the
+// load, a large object on a slow disk would never respond.
 const loadTime = 30 * time.Second
 
-// activate loads the object's state where it is cold.
+// activate loads the object's state if it is cold.
 func (o *object) activate(t *task) error {
 	if o.live != nil {
 		return nil
@@ -53,12 +53,12 @@ func (o *object) activate(t *task) error {
 		return err
 	}
 	if o.d.StartEpoch != nil {
-		if l.files, err = o.loadFiles(ctx); err != nil { // whose stamps count, see Tip
+		if l.files, err = o.loadFiles(ctx); err != nil { // the files' stamps are part of the Tip
 			return err
 		}
 	}
 	if l.info.Due > 0 {
-		o.d.Jobs.Due(o.id, l.info.Due) // a commit may have been stored whose answer was lost
+		o.d.Jobs.Due(o.id, l.info.Due) // a commit may have been stored without an acknowledgment
 	}
 	o.mu.Lock()
 	o.live, o.latest, o.planned = l, nil, 0
@@ -69,7 +69,7 @@ func (o *object) activate(t *task) error {
 	return nil
 }
 
-// read gives the state that storage has; that of a trial is a copy.
+// read loads the state from storage. In a dry run it returns a snapshot of the real object.
 func (o *object) read(ctx context.Context) (*live, error) {
 	if o.d.dryRun != nil {
 		return o.d.dryRun.copy(o.id)
@@ -78,9 +78,8 @@ func (o *object) read(ctx context.Context) (*live, error) {
 	return newLive(stored), err
 }
 
-// whenDrained gives a channel that is closed once storage has answered for all commits on
-// their way, nil where there is none. Behind one that failed there may be others, and what
-// they change is not decided before.
+// whenDrained returns a channel that is closed once storage has answered all of the object's commits, or nil if none is
+// in flight. Commits may still follow a failed one, and the stored state is undecided until they are answered.
 func (o *object) whenDrained() <-chan struct{} {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -142,7 +141,7 @@ func (o *object) performCall(t *task, source Source) {
 		t.err = outcomeUnknown(errors.New("the object's state was reloaded during the call"))
 	}
 	t.refusedEmails = tx.refusedEmails
-	t.barrier = o.latest // a warm script may answer with anything that an earlier call saw
+	t.barrier = o.latest // a cached VM may reveal anything that an earlier call saw
 	if t.err != nil {
 		if o.vm.VM != nil && o.vm.Spent() {
 			o.dropVM()
@@ -182,7 +181,7 @@ func (o *object) callScript(t *task, source Source, tx *transaction) (model.Resu
 	})
 }
 
-// ensureVM makes o.vm run the source.
+// ensureVM makes o.vm a VM that runs source and matches the current data.
 func (o *object) ensureVM(source Source) error {
 	if source.Program == nil { // withdrawn while the call waited
 		return NotInService(o.id)
@@ -207,8 +206,8 @@ func (o *object) ensureVM(source Source) error {
 	return nil
 }
 
-// commit makes one commit of a transaction, applies it to the object in memory
-// and hands it to the pipeline. An error means that nothing was handed over.
+// commit builds a commit from a transaction, applies it in memory and passes it to the pipeline. After an error,
+// nothing was submitted.
 func (o *object) commit(tx *transaction, requestID string, source uint64) (*pending, error) {
 	if !o.d.Store.Up() {
 		return nil, storageDown()
@@ -216,7 +215,7 @@ func (o *object) commit(tx *transaction, requestID string, source uint64) (*pend
 	stampTime, _ := o.d.Clock.Next()
 	c := o.live.build(o.d.Station, stampTime, o.epoch.Load(), tx)
 	c.Object, c.RequestID, c.Source = o.id, requestID, source
-	if hasData(&c) { // else copies do not get it
+	if hasData(&c) { // other commits are not replicated
 		c.Forget = o.live.forget(c.Stamp.Time, o.d.retention)
 		if err := o.startSession(&c); err != nil {
 			return nil, err
@@ -225,14 +224,14 @@ func (o *object) commit(tx *transaction, requestID string, source uint64) (*pend
 	return o.submit(&pending{o: o, live: o.live, commit: c, size: sizeOf(&c), done: make(chan struct{})}, &c)
 }
 
-// writeSession is when a home wrote without a break, see line.Run.
+// writeSession identifies the current lineage.WriteSession. A new one starts when any of these fields changes.
 type writeSession struct {
-	sessions string // of the object, with this one
-	boot     uint64 // of the storage from which the object was loaded
-	openings uint64 // see object
+	sessions string // the object's write sessions, including this one
+	boot     uint64 // boot number of the storage that the object was loaded from
+	openings uint64 // see object.openings
 }
 
-// startSession has a commit name the run that begins with it, if one does.
+// startSession records a new write session in c, if c starts one.
 func (o *object) startSession(c *storage.Commit) error {
 	now := writeSession{o.live.info.Runs, o.live.boot, o.openings.Load()}
 	if o.d.StartEpoch == nil || now == o.session {
@@ -254,8 +253,8 @@ func storageDown() error {
 	return errs.New(errs.Unavailable, "storage_down", "The storage is down and is being started again; nothing was changed.")
 }
 
-// submit hands a commit to the pipeline and applies it to the state in memory. From then on p is also the
-// pipeline's, and c a copy of what it commits.
+// submit passes a commit to the pipeline and applies it to the state in memory. The pipeline may then modify p, so c
+// must be a separate copy of p.commit.
 func (o *object) submit(p *pending, c *storage.Commit) (*pending, error) {
 	if err := o.addCommit(p, c); err != nil {
 		return nil, err
@@ -295,7 +294,7 @@ func (o *object) addCommit(p *pending, c *storage.Commit) error {
 	return nil
 }
 
-// acknowledged waits until storage shows a commit, nil for none, and so all that its object had committed before.
+// acknowledged waits until the commit, and thus every earlier commit of its object, is durable. p may be nil.
 func (p *pending) acknowledged(ctx context.Context) error {
 	if p == nil {
 		return nil
@@ -307,19 +306,21 @@ func (p *pending) acknowledged(ctx context.Context) error {
 		}
 		return nil
 	case <-ctx.Done():
-		return errs.Wrap(errs.Unavailable, "kernel", context.Cause(ctx), "The storage did not acknowledge in time what the call reads; nothing was changed. Try again.")
+		return errs.Wrap(errs.Unavailable, "kernel", context.Cause(ctx),
+			"The storage did not acknowledge in time what the call reads; nothing was changed. Try again.")
 	}
 }
 
-// fail is called by the pipeline when storage did not take a commit that was
-// made on l. What a call changes that runs on l is not taken, and the next one reads storage again.
+// fail marks l as invalid, typically because storage rejected one of its commits. Further commits on l are rejected,
+// and the next task reloads the state.
 func (o *object) fail(l *live) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.failed = l
 }
 
-// errUnstoredState is the error of a call that runs on a state which storage does not share.
+// errUnstoredState returns the error for a call that ran on a state that was not stored.
 func errUnstoredState(err error) error {
-	return errs.Wrap(errs.Unavailable, "kernel", err, "An earlier change of the object could not be stored, and this call builds on it; nothing was changed. Try again.")
+	return errs.Wrap(errs.Unavailable, "kernel", err,
+		"An earlier change of the object could not be stored, and this call builds on it; nothing was changed. Try again.")
 }

@@ -10,21 +10,20 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Scratch is an object that exists in memory alone: empty at first, under the
-// limits of any call, and gone with its last reference. Tests of scripts run on
-// it. It has no store and no other objects: the methods that need these are written out here. Nothing
-// calls Fetch: test.answer answers.
+// Scratch is an in-memory object on which script tests run. It starts empty, has the limits of a real call, and needs
+// no cleanup. It has no store and no other objects, so it overrides the methods that need them. Fetch is never called,
+// because test.answer supplies the responses.
 type Scratch struct {
 	*transaction
-	data map[string]string // the bytes of its files, by the hash
+	data map[string]string // file contents by hash
 }
 
 var _ model.Object = (*Scratch)(nil)
 
-// maxScratchFiles is the most bytes that one writes of files, which are in memory.
+// maxScratchFiles limits the file bytes that a Scratch writes, because it keeps them in memory.
 const maxScratchFiles = 32 << 20
 
-// NewScratch gives an empty object.
+// NewScratch returns an empty Scratch.
 func NewScratch(l Limits) *Scratch {
 	l.Files = min(l.Files, maxScratchFiles)
 	live := newLive(storage.Object{})
@@ -34,10 +33,10 @@ func NewScratch(l Limits) *Scratch {
 	return &Scratch{transaction: &transaction{o: o}, data: map[string]string{}}
 }
 
-// Entries gives what was logged, oldest first. The entries have no ids.
+// Entries returns the log entries, oldest first. They have no IDs.
 func (s *Scratch) Entries() []storage.Entry { return s.entries }
 
-// Logs implements model.Object. No call was made before.
+// Logs implements model.Object. The log is empty, because there are no earlier calls.
 func (s *Scratch) Logs(context.Context, storage.LogsQuery) (storage.LogsPage, error) {
 	return storage.LogsPage{}, nil
 }
@@ -70,12 +69,12 @@ func (s *Scratch) PutFile(_ context.Context, name, media, data string) (storage.
 	return s.stage(t, name, media, u), nil
 }
 
-// PutUpload implements model.Object. The call of a test has no uploads.
+// PutUpload implements model.Object. It always fails, because tests have no uploads.
 func (s *Scratch) PutUpload(context.Context, string, string, model.Uploaded) (storage.File, error) {
 	return storage.File{}, uploadGone(errs.New(errs.NotFound, "", "A test has no uploads."))
 }
 
-// NextJob takes out the first job that is due until a time; tests run them.
+// NextJob removes and returns the first job that is due by until, so that a test can run it.
 func (s *Scratch) NextJob(until time.Time) (next jobs.Job, ok bool) {
 	for j := range s.o.live.jobs().All() {
 		next, ok = j, !j.GaveUp && !j.Due.After(until)

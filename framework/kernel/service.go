@@ -11,16 +11,16 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// serviceState says whether an object takes calls, and other tasks that change its data.
+// serviceState controls whether an object accepts calls and other tasks that change its data.
 type serviceState int
 
 const (
-	stateOpen      serviceState = iota // always, on a station on its own
-	stateUnstarted                     // Options.Begin is asked first
-	stateYielded                       // not before Open
+	stateOpen      serviceState = iota // the only state on a standalone station
+	stateUnstarted                     // the next call triggers Options.StartEpoch
+	stateYielded                       // calls are rejected until Open
 )
 
-// errUnstarted is why an object takes no call yet.
+// errUnstarted rejects a task for an object that has not been opened yet.
 var errUnstarted = errs.New(errs.Unavailable, "object_moving",
 	"The object is being taken over by this station; nothing was changed. Try again shortly.")
 
@@ -29,10 +29,11 @@ func errMoving(name id.Object) error {
 		"The object %q is moving to another station; nothing was changed. Try again shortly.", name)
 }
 
-// isMoving reports whether a call was refused since another station runs the object, or soon will. Its calls are counted there.
+// isMoving reports whether a call was rejected because another station runs the object, or soon will. That station
+// counts the call.
 func isMoving(err error) bool { return err != nil && errs.From(err).CodeOf() == "object_moving" }
 
-// errNotOpen is why a gate that is not open lets nobody in. The caller holds o.mu.
+// errNotOpen returns the error for a task that the object's serviceState rejects. The caller holds o.mu.
 func (o *object) errNotOpen() error {
 	if o.state == stateUnstarted {
 		return errUnstarted
@@ -40,8 +41,7 @@ func (o *object) errNotOpen() error {
 	return errMoving(o.id)
 }
 
-// awaitOpen has an object opened that refused a task since it was not begun. With nil the task can be
-// tried again.
+// awaitOpen opens an object that rejected a task with errUnstarted. If it returns nil, the task can be enqueued again.
 func (o *object) awaitOpen(t *task, refused error) error {
 	if !errors.Is(refused, errUnstarted) {
 		return refused
@@ -56,7 +56,7 @@ func (o *object) awaitOpen(t *task, refused error) error {
 	return o.d.StartEpoch(ctx, o.id)
 }
 
-// Open lets the calls of an object run. What they change belongs to that epoch of its line.
+// Open lets an object accept calls. Their commits belong to the given epoch.
 func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	o := d.locked(name)
 	defer o.mu.Unlock()
@@ -70,9 +70,9 @@ func (d *Dispatcher) Open(name id.Object, epoch uint64) {
 	o.state = stateOpen
 }
 
-// Yield stops an object for another station, and says how far it came. From now on its calls are
-// errs.Unavailable (object_moving), those that wait too, until Open is called. It returns once what
-// runs has ended and is durable, or else with an error when ctx ends; the object stays stopped then.
+// Yield stops an object so that another station can run it, and returns its final tip. Until the next Open, queued and
+// new calls return errs.Unavailable (object_moving). Yield waits until running calls have finished and are durable. If
+// ctx ends first, it returns an error and the object stays stopped.
 func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, error) {
 	for _, t := range d.closeMailbox(name) {
 		t.err = errMoving(name)
@@ -85,7 +85,7 @@ func (d *Dispatcher) Yield(ctx context.Context, name id.Object) (lineage.Tip, er
 	return d.Tip(ctx, name)
 }
 
-// closeMailbox closes an object's gate, and removes and returns the queued tasks that may write.
+// closeMailbox marks an object as yielded, and removes and returns the queued tasks that may write.
 func (d *Dispatcher) closeMailbox(name id.Object) (refused []*task) {
 	o := d.locked(name)
 	defer o.mu.Unlock()
@@ -100,7 +100,7 @@ func (d *Dispatcher) closeMailbox(name id.Object) (refused []*task) {
 	return refused
 }
 
-// isOpen reports whether calls may change the object at this moment.
+// isOpen reports whether calls may currently change the object.
 func (o *object) isOpen() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -7,12 +7,12 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// slots bound how many scripts run at the same time. A script that has run for long gives its slot up
-// now and then. Only one such script stands in the queue with all others, so a short call waits for one
-// time slice, however many scripts run for long.
+// slots limits the number of scripts that run concurrently. A long-running script yields its slot periodically. Only
+// one such script at a time queues for a slot, so a short call waits for one time slice however many long ones there
+// are.
 type slots struct {
 	free *semaphore.Weighted
-	long *semaphore.Weighted // held by the long script that stands in the queue
+	long *semaphore.Weighted // held by the long-running script that is queued for free
 	held atomic.Int64
 }
 
@@ -33,16 +33,16 @@ func (s *slots) release() {
 	s.free.Release(1)
 }
 
-// yield lets others run before a script that has run for long.
+// yield releases the slot of a long-running script and waits for another.
 func (s *slots) yield() {
 	s.release()
-	ctx := context.Background() // it has no end, so there are no errors
+	ctx := context.Background() // never canceled, so acquiring cannot fail
 	_ = s.long.Acquire(ctx, 1)
 	_ = s.acquire(ctx)
 	s.long.Release(1)
 }
 
-// yieldSlot lets others run before a script, or its load, that runs for long.
+// yieldSlot lets other scripts run during a slow script or script load.
 func (d *Dispatcher) yieldSlot() {
 	d.notifySlow()
 	d.slots.yield()
@@ -54,7 +54,7 @@ func (d *Dispatcher) notifySlow() {
 	}
 }
 
-// acquireSlot waits for the slot of a script, as long as the task has time.
+// acquireSlot waits for a script slot until the task's deadline.
 func (d *Dispatcher) acquireSlot(t *task) error {
 	if d.slots.free.TryAcquire(1) {
 		d.slots.held.Add(1)
@@ -68,16 +68,15 @@ func (d *Dispatcher) acquireSlot(t *task) error {
 	return nil
 }
 
-// withoutSlot runs work that waits, on behalf of a script that runs: meanwhile another script may run in its place.
+// withoutSlot releases the running script's slot while work blocks, so that another script can use it.
 func (d *Dispatcher) withoutSlot(work func()) {
 	d.slots.release()
-	defer d.slots.acquire(context.Background()) //nolint:errcheck // there is none without a deadline
+	defer d.slots.acquire(context.Background()) //nolint:errcheck // it cannot fail without a deadline
 	work()
 }
 
-// Occupy runs f in the place of a script that no mailbox waits for: f holds one of the slots of scripts,
-// and calls pass now and then, so that others run first. Its error is ctx's, where that ends before there
-// is a slot.
+// Occupy runs f in a script slot, for script work outside any mailbox. f should call pass periodically to let other
+// scripts run. Occupy returns an error if ctx ends before a slot is free.
 func (d *Dispatcher) Occupy(ctx context.Context, f func(pass func())) error {
 	if err := d.slots.acquire(ctx); err != nil {
 		return tooLate(err, "The work waited too long for the scripts that were running.")
@@ -87,13 +86,12 @@ func (d *Dispatcher) Occupy(ctx context.Context, f func(pass func())) error {
 	return nil
 }
 
-// smallResponse is the most bytes of a body that are not counted while they leave.
+// smallResponse is the largest body, in bytes, that does not count toward Limits.Responses.
 const smallResponse = 32 << 10
 
-// reserveResponse has a script that made a large answer wait, in its slot, until there is room
-// among those that are leaving. The answer has that until the context of the call ends:
-// it has left by then, or nobody waits for it. A call whose time ends first goes on
-// without room, since what it did is done.
+// reserveResponse applies backpressure: a script with a large response keeps its slot until the response fits into
+// Limits.Responses. The reservation lasts until the call's context ends, when the response has been sent or abandoned.
+// A call that reaches its deadline first continues without a reservation, because its work is already done.
 func (d *Dispatcher) reserveResponse(t *task) {
 	size := min(int64(len(t.result.Body)), int64(d.Limits.Responses))
 	if size <= smallResponse || t.caller != nil || t.ctx.Done() == nil {

@@ -6,15 +6,15 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// table is the keys, or the files, that an object has in memory.
+// table holds an object's keys or files in memory.
 type table[R row] struct {
 	all        btree.Map[string, R]
-	tombstones map[string]hlc.Stamp // the stamps of those that were deleted
-	bytes      int64                // as the limits count them
-	high       hlc.Time             // the highest stamp among all changes, deletions and forgotten ones too
+	tombstones map[string]hlc.Stamp // stamps of the deleted rows
+	bytes      int64                // total size as counted toward the limits
+	high       hlc.Time             // highest stamp of any change, including dropped tombstones
 }
 
-// row is a key's value, or a file. While a call runs that has put it, it has no stamp.
+// row is a key's value or a file. It has no stamp until the call that wrote it commits.
 type row interface {
 	size(name string) int64
 	changed() hlc.Stamp
@@ -22,7 +22,7 @@ type row interface {
 
 func newTable[R row]() table[R] { return table[R]{tombstones: map[string]hlc.Stamp{}} }
 
-// put gives the old row; zero where there is none.
+// put stores a row and returns the previous one, or the zero value.
 func (t *table[R]) put(name string, r R) R {
 	old, had := t.all.Set(name, r)
 	t.bytes += r.size(name)
@@ -32,7 +32,7 @@ func (t *table[R]) put(name string, r R) R {
 	return old
 }
 
-// remove gives the old row; zero where there is none.
+// remove deletes a row and returns it, or the zero value.
 func (t *table[R]) remove(name string) R {
 	old, had := t.all.Delete(name)
 	if had {
@@ -41,7 +41,7 @@ func (t *table[R]) remove(name string) R {
 	return old
 }
 
-// stamp is that of the last change that was committed; zero where there is none.
+// stamp returns the stamp of a row's last committed change, or the zero value.
 func (t *table[R]) stamp(name string) hlc.Stamp {
 	if r, has := t.all.Get(name); has {
 		return r.changed()
@@ -49,7 +49,7 @@ func (t *table[R]) stamp(name string) hlc.Stamp {
 	return t.tombstones[name]
 }
 
-// apply takes over a change that was committed, with its stamp.
+// apply records a committed change with its stamp.
 func (t *table[R]) apply(name string, r R, deleted bool) {
 	t.high = max(t.high, r.changed().Time)
 	if deleted {
@@ -61,7 +61,7 @@ func (t *table[R]) apply(name string, r R, deleted bool) {
 	delete(t.tombstones, name)
 }
 
-// forget drops the deletions up to a stamp. A map that was emptied would keep its memory.
+// forget drops the tombstones up to a stamp. It builds a new map, because maps do not shrink.
 func (t *table[R]) forget(until hlc.Time) {
 	kept := map[string]hlc.Stamp{}
 	for name, stamp := range t.tombstones {
@@ -72,7 +72,7 @@ func (t *table[R]) forget(until hlc.Time) {
 	t.tombstones = kept
 }
 
-// since gives the names of what has changed behind a stamp.
+// since returns the names of the rows that were changed or deleted after a stamp.
 func (t *table[R]) since(at hlc.Time) (names []string) {
 	t.all.Scan(func(name string, r R) bool {
 		if r.changed().Time > at {
@@ -88,10 +88,10 @@ func (t *table[R]) since(at hlc.Time) (names []string) {
 	return names
 }
 
-// changes are the rows of a table that a call has changed, with what they were before.
+// changes is an undo log: the rows that a call has changed, with their previous values.
 type changes[R row] struct {
 	list []before[R]
-	in   map[string]bool // the names in list, once there are many
+	in   map[string]bool // index of the names in list; nil while list is short
 }
 
 type before[R row] struct {
@@ -100,7 +100,7 @@ type before[R row] struct {
 	had  bool
 }
 
-// touch remembers what a row was before the call changed it. It reports whether this is the first change.
+// touch saves a row's value before the call changes it, and reports whether this is the row's first change.
 func (c *changes[R]) touch(t *table[R], name string) bool {
 	if c.in == nil {
 		for i := range c.list {

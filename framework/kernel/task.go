@@ -9,55 +9,55 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// task is one thing to do between two others: a call, or some work of the kernel.
+// task is a unit of work in a mailbox: a call, or a function that runs between calls.
 type task struct {
-	ctx        context.Context // the caller's; ends the wait, and a call that has begun goes on to the deadline
-	deadline   time.Time       // the deadline
+	ctx        context.Context // the caller's context; it cancels waiting, but not a call that has started
+	deadline   time.Time
 	call       *model.Call
-	work       func(ctx context.Context, o *object) (*pending, error) // instead of call; it finds the object live
-	object     *object                                                // whose mailbox it is in
-	caller     *object                                                // whose running call waits for it; nil where that is none of this station
-	data       bool                                                   // work changes the object's data, as a call may
-	memoryOnly bool                                                   // work takes what is in memory, and leaves a cold object cold
+	work       func(ctx context.Context, o *object) (*pending, error) // runs if call is nil, with the state loaded
+	object     *object                                                // the mailbox that has the task
+	caller     *object                                                // the local object whose call waits for this one, or nil
+	data       bool                                                   // work may change the object's data
+	memoryOnly bool                                                   // work does not need a cold object to be loaded
 	rank       rank
 
 	passesLock bool // runs while the write lock is held, although data is set
 	exclusive  bool // waits for the write lock, although data is not set
 
 	ended    chan struct{} // closed once it has run; nil if it runs on its caller's goroutine
-	queuedAt time.Time     // into the queue
+	queuedAt time.Time     // when it entered the queue
 
-	// Set by the run.
-	source      Source // that ran; none if the task did not begin
+	// The remaining fields are set while the task runs.
+	source      Source // the source that ran; zero if the call did not start
 	result      model.Result
 	err         error
-	barrier     *pending // must be durable before anything of this leaves; nil if nothing must
-	wrote       bool     // gate is this task's own commit
+	barrier     *pending // the commit that must be durable before the result is returned, or nil
+	wrote       bool     // barrier is this task's own commit
 	saved       bool     // that commit changes state, files or jobs, and not only the log
-	cannotRetry bool     // see transaction.reached
+	cannotRetry bool     // see transaction.cannotRetry
 	external    bool     // see transaction.external
-	uploads     []string // uploads that the script made
-	leftMailbox bool     // it gave up its turn before it ended
-	release     func()   // gives up the turn that it has taken again; nil if it has none
+	uploads     []string // uploads that the script created
+	leftMailbox bool     // the call has detached at least once
+	release     func()   // releases the mailbox after the call has reattached, or nil
 	writer      bool     // it has returned to the mailbox in order to write
-	retries     int      // how often it had to run again
+	retries     int      // number of times that the call was rerun
 
-	refusedEmails []string // see transaction.unsent
+	refusedEmails []string // see transaction.refusedEmails
 
 	memo            model.Memo
-	releaseResponse func() // gives back the room of its answer, see Dispatcher.leave; nil for none
+	releaseResponse func() // undoes Dispatcher.reserveResponse, or nil
 }
 
-// rank says what goes first in a mailbox.
+// rank is a task's priority in the mailbox. Higher ranks run first.
 type rank int
 
 const (
-	rankNew      rank = iota // calls, and what takes its place among them
-	rankResumed              // calls that have begun, and take their turn again
-	rankInternal             // the station's own work: whoever mends a busy object must not stand behind its calls
+	rankNew      rank = iota // new calls, and tasks that queue in order with them
+	rankResumed              // detached calls that reattach
+	rankInternal             // the station's own work, so that a fix for a busy object does not wait behind its calls
 )
 
-// between does the work of a task between two calls of an object, for so long at most.
+// between runs a task's work between two calls, with the timeout most.
 func (o *object) between(ctx context.Context, most time.Duration, t *task) error {
 	ctx, cancel := context.WithTimeout(ctx, most)
 	defer cancel()
@@ -69,14 +69,14 @@ func (o *object) between(ctx context.Context, most time.Duration, t *task) error
 // writes reports whether the task may change the object's data.
 func (t *task) writes() bool { return t.call != nil || t.data }
 
-// wait waits for c, and says why it gave up, where the task's time ended first or its caller went away.
+// wait waits for c. It returns an error if the task's deadline passes or its context ends first.
 func (t *task) wait(c <-chan struct{}) error { return waitUntil(t.ctx, t.deadline, c) }
 
 func waitUntil(ctx context.Context, due time.Time, c <-chan struct{}) error {
 	select {
 	case <-c:
 		return nil
-	default: // without a timer
+	default: // the fast path above avoids a timer
 	}
 	timer := time.NewTimer(time.Until(due))
 	defer timer.Stop()
@@ -90,8 +90,8 @@ func waitUntil(ctx context.Context, due time.Time, c <-chan struct{}) error {
 	}
 }
 
-// startContext gives the context in which the task waits for what it needs to begin. A call that runs again has begun: it goes on
-// though its caller has gone away.
+// startContext returns the context in which the task waits to start. A rerun has already started, so it continues even
+// if its caller has gone.
 func (t *task) startContext() context.Context {
 	if t.retries > 0 {
 		return context.WithoutCancel(t.ctx)
@@ -99,7 +99,7 @@ func (t *task) startContext() context.Context {
 	return t.ctx
 }
 
-// expired says why the task may not begin any more; nil while it may.
+// expired returns an error if it is too late to start the task.
 func (t *task) expired() error {
 	if err := t.startContext().Err(); err != nil {
 		return err
@@ -110,11 +110,11 @@ func (t *task) expired() error {
 	return nil
 }
 
-// grace is how long beyond its deadline a call that failed may wait until storage has what it logged. Without
-// it no call that timed out could be answered with its own error.
+// grace is how long past its deadline a failed call may wait for its log entries to become durable. Without it, a call
+// that timed out could never return its own error.
 const grace = time.Second
 
-// awaitDurable gives the error of a task that has run, once what it depends on is durable.
+// awaitDurable waits until a finished task's barrier is durable, and returns the task's error.
 func (t *task) awaitDurable() error {
 	if t.barrier == nil {
 		return t.err
@@ -126,7 +126,8 @@ func (t *task) awaitDurable() error {
 	late := waitUntil(ctx, due, t.barrier.done) != nil
 	switch {
 	case late && t.err != nil:
-		return errs.Wrap(errs.Unavailable, "kernel", t.err, "The call failed and changed nothing, and what it logged was not acknowledged in time; try again.")
+		return errs.Wrap(errs.Unavailable, "kernel", t.err,
+			"The call failed and changed nothing, and what it logged was not acknowledged in time; try again.")
 	case late && t.wrote:
 		return errs.New(errs.Unknown, "", "The storage did not acknowledge the change in time; it may or may not be stored.")
 	case late:
@@ -142,10 +143,11 @@ func (t *task) awaitDurable() error {
 }
 
 func notLogged(err error) error {
-	return errs.Wrap(errs.Unavailable, "kernel", err, "The call failed and changed nothing, and what it logged could not be stored; try again.")
+	return errs.Wrap(errs.Unavailable, "kernel", err,
+		"The call failed and changed nothing, and what it logged could not be stored; try again.")
 }
 
-// tooLate is the error of a task whose time ended before it ran, from the error of its context.
+// tooLate converts the context error of a task that never ran into an error for its caller.
 func tooLate(why error, message string) error {
 	if errors.Is(why, context.DeadlineExceeded) {
 		return errs.New(errs.Timeout, "", "%s", message)

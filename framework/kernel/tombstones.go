@@ -6,31 +6,31 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// An object keeps the stamps of deleted keys and files, so that copies which are behind hear of the
-// deletions. One that deletes much forgets them, and has storage and the copies forget them too.
+// An object keeps tombstones, the stamps of deleted keys and files, so that lagging replicas learn of the deletions.
+// When it has too many it drops them, and tells storage and the replicas to do the same.
 const (
-	// maxTombstones is how many deletions an object keeps beside as many as it has keys.
+	// maxTombstones is how many tombstones an object keeps in addition to one per key.
 	maxTombstones = 1000
-	// tombstoneTime is how long it keeps them in a cluster. A copy that is further behind begins anew.
+	// tombstoneTime is the minimum time that a cluster keeps them. A replica that lags further behind is reset.
 	tombstoneTime = hlc.Time(time.Minute/time.Millisecond) << 16
 )
 
-// retention says which deletions an object keeps.
+// retention controls which tombstones an object keeps.
 type retention struct {
 	count int
 	time  hlc.Time
 }
 
-// forget gives the Forget of a commit with a stamp, before that is applied; 0 if there is little to forget.
-// While much is deleted a cluster has one a minute: each looks at all deletions.
+// forget returns the Forget field for a commit stamped at, or 0 if there are few tombstones. Call it before the commit
+// is applied. Dropping scans all tombstones, so a cluster does it at most once a minute.
 func (l *live) forget(at hlc.Time, r retention) hlc.Time {
 	if l.deletions() <= l.state.all.Len()+r.count || at < l.info.Forgotten+2*r.time {
 		return 0
 	}
-	return min(at-r.time, l.highest()) // not later, or copies would begin anew that have heard of all
+	return min(at-r.time, l.highest()) // a later stamp would reset replicas that are up to date
 }
 
-// deletions is how many the object keeps.
+// deletions returns the number of tombstones.
 func (l *live) deletions() int {
 	if l.files == nil {
 		return len(l.state.tombstones)
@@ -38,7 +38,7 @@ func (l *live) deletions() int {
 	return len(l.state.tombstones) + len(l.files.tombstones)
 }
 
-// forgot drops what a commit has the object forget.
+// forgot applies a commit's Forget field by dropping the tombstones up to it.
 func (l *live) forgot(until hlc.Time) {
 	if until <= l.info.Forgotten {
 		return
@@ -50,7 +50,7 @@ func (l *live) forgot(until hlc.Time) {
 	}
 }
 
-// highest gives the highest stamp that the object's keys and files have had.
+// highest returns the highest stamp that any of the object's keys and files has had.
 func (l *live) highest() hlc.Time {
 	if l.files == nil {
 		return l.state.high

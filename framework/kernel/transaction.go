@@ -9,55 +9,53 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// transaction is what one call reads and writes. Writes go to the live state
-// at once, where the call itself reads them, and are undone from old values.
+// transaction tracks the changes of one call. Writes go directly to the live state, where the call can read them, and
+// an undo log keeps the old values.
 type transaction struct {
 	o         *object
 	requestID string
-	source    uint64 // the version of the script that runs; 0 where none does
+	source    uint64 // version of the running script, or 0 if there is none
 
-	touched changes[item] // what keys were
-	staged  int           // bytes of the commit, as Limits.Staged counts them
+	touched changes[item] // undo log for keys
+	staged  int           // bytes counted toward Limits.Staged
 	entries []storage.Entry
 
-	files         changes[file] // what files were
-	written       int64         // bytes of files
-	uploads       []string      // uploads of the script's own
+	files         changes[file] // undo log for files
+	written       int64         // file bytes written
+	uploads       []string      // uploads that the script created
 	version       *storage.Version
-	working       uint64 // the version that the script file holds; 0: as before
-	deletesObject bool   // the object's life; a new one begins
-	updatesDue    bool   // it is found out anew when the object is due, even if it was imported and waits
+	working       uint64 // the version in the script file, or 0 if unchanged
+	deletesObject bool   // the commit starts a new, empty incarnation
+	updatesDue    bool   // recompute the due time, even if the jobs are paused
 
-	// Of a call:
+	// The remaining fields are used only by calls.
 	task          *task
-	refusedEmails []string            // why each mail was refused
-	detached      *detachedCall       // nil while the call has its turn
-	ran           time.Duration       // about, see slice
-	load          time.Duration       // that the script's load took
-	stale         bool                // the object had changed when the call took its turn again
-	lost          bool                // it had another life then, or storage did not take what the call had seen
-	mustRetry     bool                // the script was ended, since it has to run again
-	slotless      bool                // it gave its slot back and ended before it had another
+	refusedEmails []string            // the reason for each refused email
+	detached      *detachedCall       // nil while the call runs in the mailbox
+	ran           time.Duration       // approximate computation time, in multiples of slice
+	load          time.Duration       // the script's load time
+	stale         bool                // the object changed while the call was detached
+	lost          bool                // the object was deleted meanwhile, or a commit in the snapshot failed
+	mustRetry     bool                // the script was aborted in order to be rerun
+	slotless      bool                // the call released its slot and timed out before it got another
 	locked        bool                // it holds the write lock whenever it is detached, because of side effects
 	cannotRetry   bool                // it must not be rerun: external is set, or another object may have logged something
 	external      bool                // it may have changed another object's data or sent a request with side effects
-	replaced      bool                // it is a job that was replaced or cancelled after it had started
-	searchedJobs  bool                // for a job by its name
-	named         map[string][]string // keys of jobs by name, see keysOfJob
+	replaced      bool                // it is a job that was replaced or canceled after it had started
+	searchedJobs  bool                // keysOfJob has been called
+	named         map[string][]string // job keys by name, see keysOfJob
 }
 
 var _ model.Object = (*transaction)(nil)
 
-// ChangeOverhead is what a change of a key, a log entry or a change of a file counts
-// beside its own bytes of Limits.Staged, and of a commit: storage takes some
-// microseconds for each, however short.
+// ChangeOverhead is the number of bytes that each key change, file change or log entry adds to a commit's size and
+// counts toward Limits.Staged. Storage spends a few microseconds on each, however small it is.
 const ChangeOverhead = 256
 
-// keyOverhead is what a key counts of Limits.State beside its own bytes and those
-// of its value: about what it takes in memory.
+// keyOverhead approximates the bytes of memory that a key uses in addition to its name and value.
 const keyOverhead = 64
 
-// StateSize is what a key counts of Limits.State, from the bytes of the key and of its value.
+// StateSize returns how many bytes a key counts toward Limits.State, given the lengths of the key and its value.
 func StateSize(key, value int) int { return key + value + keyOverhead }
 
 func (tx *transaction) empty() bool {
@@ -67,7 +65,7 @@ func (tx *transaction) empty() bool {
 // Get implements model.Object.
 func (tx *transaction) Get(key string) ([]byte, bool) { return tx.live().get(key) }
 
-// live is what the call reads and changes.
+// live returns the state that the call works on: its snapshot if it is detached.
 func (tx *transaction) live() *live {
 	if tx.detached != nil {
 		return tx.detached.snapshot
@@ -110,11 +108,10 @@ func (tx *transaction) Log(level storage.Level, message string, fields []byte) e
 	return tx.append(level, message, fields)
 }
 
-// Unsent implements model.Object.
+// EmailRefused implements model.Object.
 func (tx *transaction) EmailRefused(why string) { tx.refusedEmails = append(tx.refusedEmails, why) }
 
-// Logs implements model.Object. What the object's earlier calls logged may still be on its way: it is
-// in the log once storage has acknowledged it.
+// Logs implements model.Object. It first waits until storage has acknowledged the entries of earlier calls.
 func (tx *transaction) Logs(ctx context.Context, q storage.LogsQuery) (page storage.LogsPage, err error) {
 	if err := tx.ensureAttached(false); err != nil {
 		return page, err
@@ -141,8 +138,8 @@ func (tx *transaction) append(level storage.Level, message string, fields []byte
 	return nil
 }
 
-// chargeKey charges for a change of a key. The commit has the key once, with its last value: a further change
-// of the call replaces the value of the earlier one.
+// chargeKey counts a key change toward Limits.Staged. A commit holds only a key's last value, so later changes count
+// only the difference in size.
 func (tx *transaction) chargeKey(key string, value, old []byte, first bool) error {
 	if first {
 		return tx.charge(len(key) + len(value) + ChangeOverhead)
@@ -153,12 +150,13 @@ func (tx *transaction) chargeKey(key string, value, old []byte, first bool) erro
 func (tx *transaction) charge(n int) error {
 	tx.staged += n
 	if limit := tx.o.d.Limits.Staged; tx.staged > limit {
-		return errs.New(errs.Limit, "staged_limit", "The call would write more than %d bytes, with %d for each change.", limit, ChangeOverhead)
+		return errs.New(errs.Limit, "staged_limit",
+			"The call would write more than %d bytes, with %d for each change.", limit, ChangeOverhead)
 	}
 	return nil
 }
 
-// save commits what the station itself has changed between two calls, or takes it back.
+// save commits a transaction that ran between two calls, or undoes it after an error.
 func (tx *transaction) save() (*pending, error) {
 	p, err := tx.o.commit(tx, tx.requestID, tx.source)
 	if err != nil {
@@ -168,7 +166,7 @@ func (tx *transaction) save() (*pending, error) {
 	return p, nil
 }
 
-// undo takes back the changes of state and files. What was logged stays.
+// undo reverts the changes to state and files. It keeps the log entries.
 func (tx *transaction) undo() {
 	tx.touched.undo(&tx.live().state)
 	tx.files.undo(tx.live().files)

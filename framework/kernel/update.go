@@ -53,7 +53,7 @@ func (d *Dispatcher) View(ctx context.Context, name id.Object, fn func(context.C
 	return err
 }
 
-// ofRequest turns the error of a script's limit into that of a request that is too large.
+// ofRequest converts a script's limit error into the error for a request that is too large.
 func ofRequest(err error) error {
 	if !errs.Is(err, errs.Limit) {
 		return err

@@ -7,31 +7,30 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// What a warm object takes in memory beside what Limits.State counts; about as
-// TestWeightIsTrue measures it.
+// These constants approximate the memory that a warm object uses beyond what Limits.State counts, as measured by
+// TestWeightIsTrue.
 const (
 	warmOverhead      = 1 << 10
-	itemOverhead      = 160 // of a key's place in the state
-	tombstoneOverhead = 200 // of a deleted key's stamp
+	itemOverhead      = 160 // per key
+	tombstoneOverhead = 200 // per tombstone
 )
 
-// warmCache knows what all warm objects take in memory, and makes those cold that have rested longest while
-// all together take more than the budget. An object rests while no call runs or waits, and storage has
-// acknowledged every commit.
+// warmCache is an LRU cache of warm objects. It evicts idle objects, making them cold, while their total memory exceeds
+// the budget. An object is idle if no call is running or queued and storage has answered all of its commits.
 type warmCache struct {
 	budget int
 
 	mu    sync.Mutex
-	bytes int       // of all warm objects, as they were when they last rested
-	all   list.List // of *object, by the time when they last rested
+	bytes int       // total size of the warm objects, each measured when it was last idle
+	all   list.List // *object values, least recently used first
 }
 
-// weigh is about what the object takes in memory while it is warm. The caller
-// holds o.mu, and no goroutine works for o.
+// weigh returns the object's approximate memory use in bytes. The caller holds o.mu, and the object has no worker.
 func (o *object) weigh() int {
 	n := 0
 	if o.live != nil {
-		n += warmOverhead + int(o.live.state.bytes) + itemOverhead*o.live.state.all.Len() + tombstoneOverhead*len(o.live.state.tombstones)
+		n += warmOverhead + int(o.live.state.bytes) +
+			itemOverhead*o.live.state.all.Len() + tombstoneOverhead*len(o.live.state.tombstones)
 	}
 	if o.vm.VM != nil {
 		n += o.vm.Size()
@@ -42,7 +41,7 @@ func (o *object) weigh() int {
 	return n
 }
 
-// markIdle notes that an object rests now; the caller holds o.mu.
+// markIdle records that an object has become idle. The caller holds o.mu.
 func (w *warmCache) markIdle(o *object) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -55,21 +54,22 @@ func (w *warmCache) markIdle(o *object) {
 	}
 }
 
-// count weighs an object; the caller holds o.mu and w.mu.
+// count updates an object's weight. The caller holds o.mu and w.mu.
 func (w *warmCache) count(o *object) {
 	n := o.weigh()
 	w.bytes += n - o.weight
 	o.weight, o.large = n, o.vm.VM != nil && o.vm.Size() > model.SmallVM
 }
 
-// trim makes objects cold until the budget holds or none rests. The caller holds no lock.
+// trim evicts objects until the cache is within its budget or none is idle. The caller must hold no lock.
 func (w *warmCache) trim() {
 	for o := w.oldest(false); o != nil; o = w.oldest(false) {
 		w.cool(o)
 	}
 }
 
-// cool makes an object cold that was taken out of the list, if it still rests; else it comes back when it does.
+// cool evicts an object returned by oldest, and reports whether it did. A busy object rejoins the list when it is idle
+// again.
 func (w *warmCache) cool(o *object) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -80,7 +80,8 @@ func (w *warmCache) cool(o *object) bool {
 	return true
 }
 
-// oldest takes out the object that has rested longest: one with a large VM, or any where the budget is exceeded.
+// oldest removes and returns the least recently used object, or nil. If large is set, it considers only objects with a
+// large VM. Otherwise it returns an object only if the budget is exceeded.
 func (w *warmCache) oldest(large bool) *object {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -93,7 +94,7 @@ func (w *warmCache) oldest(large bool) *object {
 	return nil
 }
 
-// remove takes an object out of the list; the caller holds w.mu.
+// remove takes an object out of the list. The caller holds w.mu.
 func (w *warmCache) remove(o *object) {
 	if o.idleEntry != nil {
 		w.all.Remove(o.idleEntry)
@@ -101,10 +102,10 @@ func (w *warmCache) remove(o *object) {
 	}
 }
 
-// drop makes a resting object cold: the next task loads it again. The caller holds o.mu.
+// drop evicts an idle object, so that the next task loads it again. The caller holds o.mu.
 func (w *warmCache) drop(o *object) {
 	o.dropVM()
-	o.changed() // which closes the others
+	o.changed() // closes the spare VMs
 	o.live, o.latest, o.failed = nil, nil, nil
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -112,8 +113,8 @@ func (w *warmCache) drop(o *object) {
 	w.count(o)
 }
 
-// Shed makes the object cold that has rested longest among those whose VMs hold of the budget of all
-// VMs, and says whether there was one. A VM may call it in the middle of a call: it needs no lock that a call holds.
+// Shed evicts the least recently used idle object whose VM is larger than model.SmallVM, and reports whether there was
+// one. A VM may call it during a call, because it needs no lock that a call holds.
 func (d *Dispatcher) Shed() bool {
 	for o := d.warm.oldest(true); o != nil; o = d.warm.oldest(true) {
 		if d.warm.cool(o) {
@@ -123,5 +124,5 @@ func (d *Dispatcher) Shed() bool {
 	return false
 }
 
-// idle reports whether the object can be made cold; the caller holds o.mu.
+// idle reports whether the object can be evicted. The caller holds o.mu.
 func (o *object) idle() bool { return !o.busy && o.inflight+o.waiting+o.running == 0 }
