@@ -6,38 +6,38 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// FileChange is a file that an operator puts into an object, or deletes.
+// FileChange describes a file that an operator writes to an object or deletes from it.
 type FileChange struct {
 	Object    id.Object
-	Name      string // see storage.CheckFileName; a file of that name is replaced
-	Type      string // media type, see storage.CheckMediaType; or empty
-	IfMatch   string // hash of the file that is replaced or deleted, Any for whichever that is; empty: there need be none to replace
-	IfAbsent  bool   // only where there is no file of that name
-	RequestID string // for the log; empty: a new one
+	Name      string // see storage.CheckFileName; an existing file is replaced
+	Type      string // media type (see storage.CheckMediaType), or empty
+	IfMatch   string // required hash of the existing file, Any for any existing file, or empty for no condition
+	IfAbsent  bool   // fail if the file exists
+	RequestID string // for the log; generated if empty
 }
 
-// FolderChange is a folder of files that an operator puts into an object.
+// FolderChange describes a folder of files that an operator writes to an object.
 type FolderChange struct {
 	Object    id.Object
-	Folder    string // with a slash at its end: the names of its files begin so
-	IfAbsent  bool   // only if there is no such file
-	RequestID string // for the log; empty: a new one
+	Folder    string // prefix of the file names, ending in a slash
+	IfAbsent  bool   // fail if the folder has a file
+	RequestID string // for the log; generated if empty
 }
 
-// Any stands for the hash of any file or value.
+// Any is the IfMatch value that matches any existing file or value.
 const Any = "*"
 
-// StateQuery selects keys of an object's state, in the order of their bytes.
+// StateQuery selects keys of an object's state in byte order.
 type StateQuery struct {
 	Object    id.Object
-	Prefix    string // only keys that begin with it
-	After     string // the Key of the last row of the page before; empty means from the first
-	Limit     int    // rows; 0 means all
-	Reverse   bool   // the last key comes first
-	Delimiter string // keys that have it behind Prefix are counted in groups; empty means none are
+	Prefix    string // selects only keys with this prefix
+	After     string // Key of the previous page's last row, or empty for the first page
+	Limit     int    // maximum number of rows; 0 means all
+	Reverse   bool   // lists the keys in descending order
+	Delimiter string // if not empty, keys that contain it after Prefix are counted in groups
 }
 
-// Group gives the group in which a key is counted; empty if it is in none.
+// Group returns the group that a key belongs to, or "" if there is none.
 func (q *StateQuery) Group(key string) string {
 	rest, in := strings.CutPrefix(key, q.Prefix)
 	if i := strings.Index(rest, q.Delimiter); in && i >= 0 && q.Delimiter != "" {
@@ -48,25 +48,25 @@ func (q *StateQuery) Group(key string) string {
 
 // StateRow is a key, or a group of keys.
 type StateRow struct {
-	Key   string // what all keys of a group begin with: Prefix and what follows it up to the first Delimiter
-	Value []byte // one JSON value; of a key alone
-	Count int    // of the keys in a group; 0 for a key
+	Key   string // the key; for a group, the common prefix up to and including the first Delimiter after Prefix
+	Value []byte // one JSON value; nil for a group
+	Count int    // number of keys in a group; 0 for a single key
 }
 
-// StateChange is a value that an operator gives a key of an object's state, or the end of a key.
+// StateChange describes a key that an operator sets or deletes.
 type StateChange struct {
 	Object    id.Object
 	Key       string
-	Value     []byte // one JSON value, stored as a script would store it; of no meaning for a key that is deleted
-	IfMatch   string // hash of the value that is replaced or deleted, Any for whichever that is; empty: there need be none to replace
-	IfAbsent  bool   // only if there is no such key
-	RequestID string // for the log; empty: a new one
+	Value     []byte // one JSON value, stored as a script would store it; ignored for a deletion
+	IfMatch   string // required hash of the existing value, Any for any existing value, or empty for no condition
+	IfAbsent  bool   // fail if the key exists
+	RequestID string // for the log; generated if empty
 }
 
-// Status says what an object does at this moment.
+// Status describes an object's current activity.
 type Status struct {
-	Running bool // a call of it, or a change, is in progress or waits for its turn
-	Queued  int  // calls and changes that wait for the one in progress
-	Warm    bool // its state is in memory
-	Retries int  // calls since the start that ran twice, since the object had changed while they ran aside
+	Running bool // a call or change is in progress or waiting
+	Queued  int  // number of calls and changes in the mailbox queue
+	Warm    bool // the state is in memory
+	Retries int  // number of calls rerun after a conflict since the station started
 }

@@ -9,38 +9,38 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// DryRunResult is what came of a Trial.
+// DryRunResult is the outcome of a dry run.
 type DryRunResult struct {
-	Call           Call   // that was made
-	Version        uint64 // of the script that ran; a draft has the number that it would get
-	Result         Result // means nothing if there is an Err
+	Call           Call   // the call that ran
+	Version        uint64 // version of the script that ran; a draft has the number that it would get
+	Result         Result // valid only if Err is nil
 	Err            error
-	PendingRequest *OutgoingRequest // http.fetch would have sent it: the trial ended there; nil if it did not
-	Took           time.Duration    // without the copies
-	Log            []DryRunEntry    // of all objects that were called, in the order in which their calls ended
+	PendingRequest *OutgoingRequest // the http.fetch request at which the dry run ended, or nil
+	Took           time.Duration    // excludes the time spent taking snapshots
+	Log            []DryRunEntry    // entries of all called objects, in the order in which their calls ended
 	State          []KeyDiff
 	Files          []FileDiff
 	Jobs           []JobDiff
-	Omitted        int // changes beyond MaxDryRunChanges, which are not listed
+	Omitted        int // number of changes not listed because of the limits below
 	// ErrorPage renders the draft's `object.error_page`. It is nil without a draft.
 	ErrorPage func(values []Field) ([]byte, error)
-	// Open gives the bytes of a file that the trial has seen, from an offset on.
+	// Open returns the content of a file that the dry run has seen, starting at an offset.
 	Open func(object id.Object, f *storage.File, from int64) (io.ReadCloser, error)
 }
 
-// MaxDryRunChanges is how many changes a trial lists, of about MaxDryRunBytes together.
+// MaxDryRunChanges and MaxDryRunBytes limit the number and approximate total size of the changes that a dry run lists.
 const (
 	MaxDryRunChanges = 1000
 	MaxDryRunBytes   = 4 << 20
 )
 
-// DryRunEntry is an entry that the log of an object would have got.
+// DryRunEntry is a log entry that an object would have written.
 type DryRunEntry struct {
 	Object id.Object
 	storage.Entry
 }
 
-// KeyDiff is a key whose value would have changed. Values are JSON, nil for a key that is not there.
+// KeyDiff is a key whose value would have changed. Values are JSON, or nil if the key does not exist.
 type KeyDiff struct {
 	Object        id.Object
 	Key           string
@@ -51,10 +51,10 @@ type KeyDiff struct {
 type FileDiff struct {
 	Object        id.Object
 	Name          string
-	Before, After *storage.File // nil for one that is not there
+	Before, After *storage.File // nil if the file does not exist
 }
 
-// JobDiff is a job that would have been scheduled, or cancelled.
+// JobDiff is a job that would have been scheduled or canceled.
 type JobDiff struct {
 	Object    id.Object
 	Cancelled bool
@@ -62,11 +62,11 @@ type JobDiff struct {
 	Action    string // the function that it calls, or what it sends
 	Due       time.Time
 	Payload   json.RawMessage  // may be nil
-	Sends     *OutgoingRequest // nil for a job that sends no request
-	Mail      json.RawMessage  // as mail.send takes it; nil for a job that sends none
+	Sends     *OutgoingRequest // nil if the job sends no request
+	Mail      json.RawMessage  // the argument of mail.send; nil if the job sends no email
 }
 
-// OutgoingRequest is a request that a script sends to another server. Secrets stand in it by their names.
+// OutgoingRequest is a request that a script sends to another server. Secrets appear by name, not by value.
 type OutgoingRequest struct {
 	Method string
 	URL    string

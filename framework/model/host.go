@@ -1,5 +1,5 @@
-// Package model has the types of what the API asks of the kernel, and of what it gets: calls of
-// objects, files, logs, sources and how the station is.
+// Package model defines the types shared by the kernel, the script runtime and the API, such as calls, results, jobs
+// and dry runs.
 package model
 
 import (
@@ -13,46 +13,46 @@ import (
 // Call is one call of an object.
 type Call struct {
 	Object  id.Object
-	Station id.Station // where it must run; empty means wherever the kernel routes it
+	Station id.Station // the station that must run the call; empty lets the kernel route it
 	Method  string     // GET, POST, PUT, PATCH, DELETE, HEAD or OPTIONS
-	Path    string     // as the client wrote it; "/objects/{id}" over HTTP
+	Path    string     // as sent by the client; "/objects/{id}" over HTTP
 	Route   string     // the path within the object, escaped; empty or "/" is the object itself
-	Host    string     // as the client wrote it
-	IP      netip.Addr // of the client; not valid if it came through a unix socket
-	Secure  bool       // it came by HTTPS
-	Query   []Field    // decoded, in the order of the request; UTF-8
-	Header  []Field    // names in canonical form, as net/http has them; Authorization and Cookie only where the object has an origin of its own
-	Form    []Field    // decoded form fields, where the body was a form; UTF-8
-	Type    string     // media type of Body without parameters; empty where there is none
-	Body    []byte     // as received, byte for byte, since senders sign it; empty where it was a multipart form, which is never whole in memory
-	Uploads []Uploaded // the files of a form, in its order; the call uses them up or the kernel drops them
+	Host    string     // as sent by the client
+	IP      netip.Addr // the client's address; invalid for a Unix socket
+	Secure  bool       // the request used HTTPS
+	Query   []Field    // decoded, in request order; UTF-8
+	Header  []Field    // canonical names, as in net/http; has Authorization and Cookie only if the object has its own origin
+	Form    []Field    // decoded form fields, if the body was a form; UTF-8
+	Type    string     // media type of Body without parameters, or empty
+	Body    []byte     // exactly as received, because senders sign it; empty for a multipart form, which is streamed
+	Uploads []Uploaded // the form's files, in order; the kernel discards those that the call does not use
 
-	RawQuery  string // as the client wrote it, since senders sign it
+	RawQuery  string // exactly as received, because senders sign it
 	RequestID string
 	Caller    id.Caller
-	Visitor   bool        // he may use what the script makes public, and nothing else; false if another object calls
+	Visitor   bool        // restricts the call to what the script makes public; false for a nested call
 	Chain     []id.Object // the objects whose calls led here, outermost first
 	Redact    []string    // `object.redact` of the script that ran; set when the script gets the call
 	Deadline  time.Time   // zero means the object's own limit
-	Job       *Job        // that runs; nil for a call that somebody makes. Method is JobMethod then, and Body the payload
+	Job       *Job        // the job being run, or nil; for a job, Method is JobMethod and Body is the payload
 }
 
 // JobMethod is the Method of a job.
 const JobMethod = "JOB"
 
-// Job is a job of an object whose time has come.
+// Job describes a job that is due, and tracks its run.
 type Job struct {
-	Key         string // under which the object keeps it
-	ID          string // the same for all attempts, and of no other
+	Key         string // the job's key in the object's state
+	ID          string // unique to the job, and the same for all of its attempts
 	Name        string
-	Run         string // the global function
+	Run         string // name of the global function to call
 	Due         time.Time
-	Attempt     int  // from 1
-	Began       bool // is set once the script has begun
+	Attempt     int  // starts at 1
+	Began       bool // set once the script has started
 	HasResponse bool // the body of the call is an outgoing.Response
 
 	// Started is when the script began, or when the request whose response it handles was sent; zero before. A job
-	// that has started runs to its end, even if it is replaced or cancelled.
+	// that has started runs to its end, even if it is replaced or canceled.
 	Started time.Time
 	// SideEffects is set if the script has changed another object or sent a request with side effects.
 	SideEffects bool
@@ -66,20 +66,20 @@ type Field struct{ Name, Value string }
 
 // Uploaded is one file of a form, whose content is staged in storage.
 type Uploaded struct {
-	Field  string // of the form
-	Name   string // as the client calls it, without folders; any text
-	Type   string // media type as the client gave it, or empty
+	Field  string // name of the form field
+	Name   string // the client's file name without folders; arbitrary text
+	Type   string // media type sent by the client, or empty
 	Size   int64  // bytes
 	Upload string // storage.Upload.ID
 }
 
-// Result is what an object answered.
+// Result is an object's response to a call.
 type Result struct {
 	Status int     // HTTP status, 200 to 599
-	Header []Field // as the script set them, sorted by name, Content-Type among them where there is a Body; where it is, it goes before that of File; not to be changed
+	Header []Field // set by the script, sorted by name; read-only. Has Content-Type if there is a Body; it overrides File.Type
 	Body   []byte
 	File   *storage.File // if not nil, it is sent instead of Body
-	Unsaid bool          // the script returned nothing at all: a "return" may be missing
+	Unsaid bool          // the script returned no value, so a "return" may be missing
 
 	// Changed reports that the call changed data or sent a request with side effects, so a client must not simply resend it.
 	Changed bool
@@ -88,13 +88,12 @@ type Result struct {
 // Source is the source of an object in service.
 type Source struct {
 	Object  id.Object
-	Path    string // of the script, below the scripts folder, with slashes
+	Path    string // path of the script within the scripts folder, with slashes
 	Version uint64
 	Hash    string // SHA-256, 64 hex digits
 	Text    []byte
 }
 
-// OutOfService is the code of errs.Unavailable for an object of which storage gives or
-// takes nothing, while it does of others. Metadata says why, and gives the hash on
-// which a mended source can be published.
+// OutOfService is the code of an errs.Unavailable for an object that storage can neither read nor write, while other
+// objects work. The object's metadata has the reason, and the hash against which a fixed source can be published.
 const OutOfService = "out_of_service"

@@ -91,8 +91,8 @@ type Object interface {
 // Request is a call as the kernel passes it to the script runtime.
 type Request struct {
 	Call     Call
-	Station  id.Station // that runs the call
-	Version  uint64     // of the script
+	Station  id.Station // the station that runs the call
+	Version  uint64     // the script's version
 	Deadline time.Time  // zero leaves only the runtime's own time limit
 
 	// Yield, if not nil, is called on the call's goroutine after every 10 ms of computation, so that the kernel can run

@@ -11,16 +11,16 @@ import (
 // expression is a cron expression. Each field has a bit for every value that it allows.
 type expression struct {
 	minute, hour, day, month, weekday uint64
-	bothDays                          bool // day and weekday must both fit, not only one of them
+	bothDays                          bool // both day and weekday must match, rather than either
 }
 
-// field says what may stand in a field of a cron expression.
+// field describes the valid values of a cron field.
 type field struct {
 	name        string
 	first, last int
 	size        int      // the number of values; 0 and 7 are both Sunday
-	names       []string // of the values from first on
-	example     string   // of several values
+	names       []string // names of the values, starting at first
+	example     string   // example of several values, for error messages
 }
 
 var fields = []field{
@@ -31,18 +31,21 @@ var fields = []field{
 	{"weekday", 0, 7, 7, strings.Fields("SUN MON TUE WED THU FRI SAT"), `"SAT,SUN" or "MON-FRI"`},
 }
 
-// parseCron reads an expression. Its error completes a sentence about a schedule.
+// parseCron parses a cron expression. Its error message is a predicate whose subject is the schedule.
 func parseCron(text string) (*expression, error) {
 	parts := strings.Fields(text)
 	if len(parts) != len(fields) {
-		return nil, fmt.Errorf(`has cron = %q; write minute, hour, day of the month, month and weekday, as in "15 3 * * *" for each day at 3:15`, text)
+		return nil, fmt.Errorf(
+			`has cron = %q; write minute, hour, day of the month, month and weekday, as in "15 3 * * *" for each day at 3:15`, text)
 	}
 	var sets [5]uint64
 	for i, f := range fields {
 		for item := range strings.SplitSeq(parts[i], ",") {
 			set, ok := f.parse(item)
 			if !ok {
-				return nil, fmt.Errorf("has cron = %q, where %q is no %s; write a number from %d to %d, or several as in %s", text, item, f.name, f.first, f.last, f.example)
+				return nil, fmt.Errorf(
+					"has cron = %q, where %q is no %s; write a number from %d to %d, or several as in %s",
+					text, item, f.name, f.first, f.last, f.example)
 			}
 			sets[i] |= set
 		}
@@ -53,12 +56,12 @@ func parseCron(text string) (*expression, error) {
 		day:      sets[2],
 		month:    sets[3],
 		weekday:  sets[4],
-		bothDays: parts[2][0] == '*' || parts[4][0] == '*', // the rule of cron
+		bothDays: parts[2][0] == '*' || parts[4][0] == '*', // as in standard cron
 	}, nil
 }
 
-// parse reads a value, a range such as 9-17, or *, the last two also with a step: */15. A range may pass the last value,
-// as the hours 22-6 do.
+// parse parses a value, a range such as 9-17, or *. The last two may have a step, as in */15. A range may wrap around,
+// as in the hours 22-6.
 func (f *field) parse(item string) (set uint64, ok bool) {
 	values, every, hasStep := strings.Cut(item, "/")
 	from, to, isRange := strings.Cut(values, "-")
@@ -90,7 +93,7 @@ func (f *field) parse(item string) (set uint64, ok bool) {
 	return set, true
 }
 
-// value reads a number or a name.
+// value parses a number or a name.
 func (f *field) value(text string) (int, bool) {
 	if i := slices.Index(f.names, strings.ToUpper(text)); i >= 0 {
 		return f.first + i, true
@@ -109,17 +112,17 @@ func (e *expression) hasDay(t time.Time) bool {
 	return day || weekday
 }
 
-// horizon is how far next looks. A 29 February falls on each weekday within 40 years.
+// horizon is how many years next searches. February 29 falls on every weekday within 40 years.
 const horizon = 41
 
-// next gives the first minute after another time that the expression allows in a zone; zero for none.
+// next returns the first minute after the given time that matches the expression in zone, or the zero time.
 //
-// A time that the clocks skip comes later, by as much as they are put forward. One that they show twice counts the first
-// time only, unless the expression allows every hour.
+// A time that is skipped when the clocks go forward is delayed by the length of the gap. A time that occurs twice
+// matches only the first time, unless the expression allows every hour.
 func (e *expression) next(after time.Time, zone *time.Location) time.Time {
 	t := after.In(zone).Truncate(time.Minute).Add(time.Minute)
 	for last := t.AddDate(horizon, 0, 0); t.Before(last); {
-		changed, end := t.ZoneBounds() // the clocks do not change between these
+		changed, end := t.ZoneBounds() // the offset is constant between these
 		switch {
 		case end.IsZero():
 			end = last
@@ -130,7 +133,7 @@ func (e *expression) next(after time.Time, zone *time.Location) time.Time {
 		_, before := changed.Add(-1).Zone()
 		forward := time.Duration(offset-before) * time.Second
 		var skipped time.Time
-		if forward > 0 { // a clock that nobody changed shows what the others skip
+		if forward > 0 { // the skipped times exist only in the previous offset
 			skipped = e.first(t, changed.Add(forward), before)
 		} else if again := changed.Add(-forward); e.hour != 1<<24-1 && t.Before(again) {
 			t = again
@@ -147,8 +150,8 @@ func (e *expression) next(after time.Time, zone *time.Location) time.Time {
 	return time.Time{}
 }
 
-// first gives the first minute from t on and before end at which a clock with this offset from UTC, in seconds, shows what
-// the expression allows; zero for none.
+// first returns the first minute in [t, end) that matches the expression at a fixed UTC offset in seconds, or the zero
+// time.
 func (e *expression) first(t, end time.Time, offset int) time.Time {
 	zone := time.FixedZone("", offset)
 	for t = t.In(zone); t.Before(end); {

@@ -1,5 +1,5 @@
-// Package jobs has the rules of what objects do later by themselves: how a job is kept among the keys of its object, when a
-// schedule is due next, and how long a job waits that has failed.
+// Package jobs defines the rules for background jobs: how a job is stored among its object's keys, when a schedule is
+// next due, and how a failed job backs off.
 package jobs
 
 import (
@@ -13,47 +13,47 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// Reserved begins the keys of an object that are the station's own. Scripts and operators neither see nor set them. They
-// stand before all others.
+// Reserved is the prefix of the keys that belong to the station. They sort before all others, and scripts and operators
+// can neither read nor set them.
 const Reserved = "\x00"
 
-// End stands behind all reserved keys, and before all others.
+// End sorts after all reserved keys and before all others.
 const End = "\x01"
 
-// Last stands behind the keys of all jobs: a storage.StateQuery after it leaves them out.
+// Last sorts after all job keys, so a storage.StateQuery that starts after it skips them.
 const Last = Reserved + "\U0010FFFF"
 
-// FailedOnly is when an object is due that has no other jobs than those that failed permanently: at the end of the year 9999. So
-// it never acts, and a list of objects shows that it has something to look at.
+// FailedOnly is the due time of an object that has only permanently failed jobs: the end of the year 9999. The object
+// never runs a job, but a list of objects still shows that it needs attention.
 const FailedOnly = 253_402_300_799_000_000
 
-// FailedPrefix begins the keys of jobs that failed permanently.
+// FailedPrefix is the key prefix of jobs that failed permanently.
 const FailedPrefix = Reserved + gaveUp
 
-// Job is something that an object does later. Its key in the object's state begins with the time when it is due, so the first
-// reserved key is what is due next. Those that failed permanently stand behind.
+// Job is work that an object does later. Its key in the object's state starts with its due time, so the first reserved
+// key is the next job. Permanently failed jobs sort last.
 type Job struct {
 	Due    time.Time `json:"-"`
-	Name   string    `json:"-"` // that the script gave it, or an id; of a schedule its text
+	Name   string    `json:"-"` // the name from the script, or else the ID; for a schedule, Schedule.Name
 	GaveUp bool      `json:"-"` // it failed permanently at Due
 
 	Schedule *Schedule          `json:"schedule,omitempty"` // nil for a job that runs once
-	Send     *outgoing.Request  `json:"send,omitempty"`     // is sent first, and Run gets the answer
+	Send     *outgoing.Request  `json:"send,omitempty"`     // a request to send first; Run receives the response
 	Lost     string             `json:"lost,omitempty"`     // why Send failed permanently, if there is an Answer
-	Mail     *outgoing.Mail     `json:"mail,omitempty"`     // is sent
-	Answer   *outgoing.Response `json:"answer,omitempty"`   // to Send
-	Run      string             `json:"run,omitempty"`      // the global function
-	Payload  json.RawMessage    `json:"payload,omitempty"`  // its argument
-	Retries  int                `json:"retries,omitempty"`  // after the first attempt
-	Failed   int                `json:"failed,omitempty"`   // attempts so far; of a schedule, times in a row
-	Killed   int                `json:"killed,omitempty"`   // how often in a row the station was killed while the job ran
-	Error    string             `json:"error,omitempty"`    // of the last attempt; of a schedule, of its last time
-	Back     *time.Time         `json:"back,omitempty"`     // when a schedule is due at its own time, if it runs before that
-	First    *time.Time         `json:"first,omitempty"`    // when the job was due originally, if Due has changed since
-	ID       string             `json:"id,omitempty"`       // the same for all attempts, and of no other job; none of a schedule
+	Mail     *outgoing.Mail     `json:"mail,omitempty"`     // an email to send
+	Answer   *outgoing.Response `json:"answer,omitempty"`   // the response to Send
+	Run      string             `json:"run,omitempty"`      // name of the global function to call
+	Payload  json.RawMessage    `json:"payload,omitempty"`  // the argument of Run
+	Retries  int                `json:"retries,omitempty"`  // retries allowed after the first attempt
+	Failed   int                `json:"failed,omitempty"`   // failed attempts; for a schedule, consecutive failures
+	Killed   int                `json:"killed,omitempty"`   // consecutive times that the station was killed during the job
+	Error    string             `json:"error,omitempty"`    // error of the last attempt or scheduled run
+	Back     *time.Time         `json:"back,omitempty"`     // a schedule's regular due time, if it runs earlier
+	First    *time.Time         `json:"first,omitempty"`    // the original due time, if Due has changed
+	ID       string             `json:"id,omitempty"`       // unique, and the same for all attempts; empty for a schedule
 }
 
-// What stands between the time of a key and the name of its job.
+// These markers separate the time in a key from the job's name.
 const (
 	once   = " job "
 	sends  = " send "
@@ -61,7 +61,7 @@ const (
 	gaveUp = "failed " // before the time
 )
 
-// Key gives the key under which the object keeps the job.
+// Key returns the job's key in the object's state.
 func (j *Job) Key() string {
 	key, kind := Reserved, once
 	if j.GaveUp {
@@ -76,13 +76,14 @@ func (j *Job) Key() string {
 	return key + string(text.AppendTime(nil, j.Due)) + kind + j.Name
 }
 
-// Sends reports whether the job sends something next. Then it waits for others, and no call runs.
+// Sends reports whether the job's next step is to send a request or an email, rather than to call a function.
 func (j *Job) Sends() bool { return j.Mail != nil || j.Send != nil && j.Answer == nil }
 
-// Value gives what stands under the key.
+// Value returns the JSON that is stored under the job's key.
 func (j *Job) Value() ([]byte, error) { return json.Marshal(j) }
 
-// Parse reads a row. ok is false for a reserved key that is no job, and for a damaged one, such as a key that the job would not have.
+// Parse decodes a stored job. ok is false if the key is not a job's, or if the row is damaged, for example because the
+// key does not match the value.
 func Parse(key string, value []byte) (j Job, ok bool) {
 	rest, reserved := strings.CutPrefix(key, Reserved)
 	rest, j.GaveUp = strings.CutPrefix(rest, gaveUp)
@@ -111,7 +112,7 @@ func IsSend(key string) bool { return strings.HasPrefix(behindTime(key), sends) 
 // IsSchedule reports whether a key is that of a schedule.
 func IsSchedule(key string) bool { return strings.HasPrefix(behindTime(key), again) }
 
-// behindTime gives what follows the time in the key of a waiting job: its kind and its name.
+// behindTime returns the part of a waiting job's key after the time: its kind and name.
 func behindTime(key string) string {
 	if key >= End || len(key) < len(Reserved)+timeLength {
 		return ""
@@ -121,8 +122,8 @@ func behindTime(key string) string {
 
 const timeLength = len("2006-01-02T15:04:05.000000Z")
 
-// DueOf gives when the job of a key is due, in microseconds since 1970: FailedOnly if it failed permanently, 0 for any other key.
-// A job of 1970 is due at the first time that says no more than that, see storage.Held.
+// DueOf returns the due time in a job's key, in Unix microseconds. It returns FailedOnly for a permanently failed job,
+// and 0 for a key that is not a job's. Very early times are raised above storage.Held, which has a special meaning.
 func DueOf(key string) uint64 {
 	if strings.HasPrefix(key, FailedPrefix) {
 		return FailedOnly
@@ -138,17 +139,18 @@ func DueOf(key string) uint64 {
 }
 
 const (
-	// DefaultRetries are about three days, so that the other side may be down over a weekend.
+	// DefaultRetries lasts about three days, so that a job survives a weekend outage of the other server.
 	DefaultRetries = 80
 	longestWait    = time.Hour
-	// firstRetry is how long a schedule waits that has failed: one of each minute just has its next time.
+	// firstRetry is the minimum delay before a failed schedule is retried. One that runs every minute just waits for
+	// its next run.
 	firstRetry = time.Minute
 )
 
-// Wait is how long a job waits that has failed so often: a second, and twice as long each time, up to an hour.
+// Wait returns the backoff after a number of failures. It starts at one second and doubles up to one hour.
 func Wait(failed int) time.Duration { return min(time.Second<<min(failed-1, 12), longestWait) }
 
-// Next gives the job of a schedule that has run, or was to run.
+// Next returns a schedule's next job, after j has run or was due to run.
 func (j Job) Next(now time.Time) Job {
 	next := Job{Name: j.Name, Schedule: j.Schedule, Run: j.Run}
 	switch {
@@ -159,14 +161,14 @@ func (j Job) Next(now time.Time) Job {
 	default:
 		next.Due = j.Schedule.After(*j.Back, now)
 	}
-	if next.Due.IsZero() { // another station planned it, which knows more time zones
+	if next.Due.IsZero() { // it was planned by a station that knows more time zones
 		next.Due, next.GaveUp, next.Error = now, true, fmt.Sprintf("its schedule %v", j.Schedule.Check())
 	}
 	return next
 }
 
-// PlannedAhead reports whether a schedule is due too late, since the machine's clock was ahead when it ran last. Times of cron
-// that have run ahead do not run again, unless the clock was ahead by more than a day.
+// PlannedAhead reports whether a schedule is due too late because the clock was ahead at its last run. Cron times that
+// ran early are not repeated, unless the clock was more than a day ahead.
 func (j Job) PlannedAhead(now time.Time) bool {
 	latest := j.Schedule.Next(now)
 	if j.Schedule.Cron != "" {
@@ -175,8 +177,8 @@ func (j Job) PlannedAhead(now time.Time) bool {
 	return j.Killed == 0 && j.Due.After(latest)
 }
 
-// Again gives the job as it goes on after an attempt has failed: it waits for wait at least, or has failed permanently. A schedule is
-// tried again after as long as it has failed, up to an hour, if that is before its next time.
+// Again returns the job after a failed attempt: it is due again after at least wait, or has failed permanently. A
+// schedule is retried after as long as it has been failing, up to an hour, if that is before its next regular time.
 func (j Job) Again(now time.Time, why string, wait time.Duration) Job {
 	if j.Schedule != nil {
 		next := j.Next(now)
@@ -200,23 +202,23 @@ func (j Job) Again(now time.Time, why string, wait time.Duration) Job {
 	return j
 }
 
-// Now gives the job as people have it run at once. A schedule goes on as if they had not.
+// Now returns the job rescheduled to run immediately, at an operator's request. A schedule keeps its regular time.
 func (j Job) Now(now time.Time) Job {
 	if !j.Due.After(now) && !j.GaveUp {
 		return j
 	}
-	if j.Schedule != nil && j.Back == nil { // else it is to be tried again, and knows its own time
+	if j.Schedule != nil && j.Back == nil { // a pending retry already has Back
 		back := j.Due
 		j.Back = &back
 	}
 	if j.GaveUp {
 		j.GaveUp, j.Failed, j.Killed = false, 0, 0
 	}
-	j.Reschedule(now.UTC().Truncate(time.Microsecond)) // as its key has it
+	j.Reschedule(now.UTC().Truncate(time.Microsecond)) // the precision of the key
 	return j
 }
 
-// GiveUp gives the job as it is kept after its last attempt has failed.
+// GiveUp returns the job marked as permanently failed.
 func (j Job) GiveUp(now time.Time, why string) Job {
 	j.Failed++
 	j.Error, j.GaveUp = why, true
@@ -224,11 +226,11 @@ func (j Job) GiveUp(now time.Time, why string) Job {
 	return j
 }
 
-// maxAnswer is the most bytes of an answer that a job keeps for its function.
+// maxAnswer is the largest response body, in bytes, that a job stores for its function.
 const maxAnswer = 256 << 10
 
-// Answered gives the job as it goes on after its request was sent; nil if it is over. It sends again, or has failed permanently. If
-// there is a function for the answer, the job runs that with the last one, as any job runs its function.
+// Answered returns the job after its request was sent, or nil if it is complete. A failed request is retried or fails
+// permanently. If the job has a function, it becomes a regular job that calls the function with the final response.
 func (j Job) Answered(now time.Time, r outgoing.Response) *Job {
 	why := r.Failure()
 	again, wait := r.Again()
@@ -250,8 +252,8 @@ func (j Job) Answered(now time.Time, r outgoing.Response) *Job {
 	return &j
 }
 
-// Ran gives what is left of a job whose function has run; nil for nothing. A schedule goes on. A request that failed permanently stays
-// listed, whatever the function has made of the answer.
+// Ran returns what remains of a job after its function has run, or nil. A schedule continues. A request that failed
+// permanently stays listed, however the function handled the response.
 func (j Job) Ran(now time.Time) *Job {
 	if j.Schedule != nil {
 		j = j.Next(now)
@@ -266,23 +268,23 @@ func (j Job) Ran(now time.Time) *Job {
 	return &j
 }
 
-// Argument gives the JSON of what the job's function gets: its payload, or the answer.
+// Argument returns the JSON argument of the job's function: the payload, or the response.
 func (j Job) Argument() []byte {
 	if j.Answer == nil {
 		return j.Payload
 	}
 	text, err := json.Marshal(j.Answer)
 	if err != nil {
-		panic(err) // it consists of texts and numbers
+		panic(err) // strings and numbers always marshal
 	}
 	return text
 }
 
-// mostKills is how often in a row the station may be killed while a job runs. Then it is the job that does it.
+// mostKills is the number of consecutive kills during a job after which the job is assumed to be the cause.
 const mostKills = 5
 
-// Interrupted gives the job as it goes on after the station was killed while it ran. It may have had no part in that, so it
-// runs again. But a job that does it each time has failed permanently, and a schedule waits for a later time.
+// Interrupted returns the job after the station was killed while running it. The job may not be the cause, so it runs
+// again. After mostKills kills in a row it fails permanently, or if it is a schedule, skips to a later time.
 func (j Job) Interrupted(now time.Time) Job {
 	switch j.Killed++; {
 	case j.Killed < mostKills:
@@ -300,7 +302,7 @@ func killedError(times int) string {
 	return fmt.Sprintf("The station was killed %d times in a row while the job ran.", times)
 }
 
-// RunKey names one piece of work: it is the same for all attempts, and of no other.
+// RunKey identifies a job, or one run of a schedule. It is unique, and the same for all attempts.
 func (j Job) RunKey() string {
 	if j.Schedule != nil {
 		return j.Name + " " + j.Planned().UTC().Format(time.RFC3339Nano)
@@ -326,7 +328,7 @@ func (j *Job) Reschedule(due time.Time) {
 	j.Due = due
 }
 
-// Attempt counts the attempts at one piece of work, with the next one.
+// Attempt returns the number of the next attempt, starting at 1.
 func (j Job) Attempt() int {
 	if j.Schedule != nil && j.First == nil {
 		return 1
@@ -334,7 +336,7 @@ func (j Job) Attempt() int {
 	return j.Failed + 1
 }
 
-// Does says in a few words what the job does next.
+// Does returns a short description of the job's next step.
 func (j Job) Does() string {
 	switch {
 	case j.Mail != nil:

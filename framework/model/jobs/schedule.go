@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	_ "time/tzdata" // containers may have none
+	_ "time/tzdata" // containers may lack a time zone database
 	"unicode/utf8"
 )
 
-// Schedule says when a function runs again and again.
+// Schedule describes when a function runs periodically.
 type Schedule struct {
 	Cron  string  `json:"cron,omitempty"`
 	Zone  string  `json:"tz,omitempty"`
@@ -19,11 +19,11 @@ type Schedule struct {
 }
 
 const (
-	maxText  = 350                // bytes of Cron, Zone and Run, which stand in the key of the job
+	maxText  = 350                // total bytes of Cron, Zone and Run, which are part of the job's key
 	maxEvery = 366 * 24 * 60 * 60 // seconds
 )
 
-// Name tells the schedules of an object apart.
+// Name returns a name that is unique among an object's schedules.
 func (s Schedule) Name() string {
 	if s.Every != 0 {
 		return "every " + strconv.FormatFloat(s.Every, 'f', -1, 64) + " " + s.Run
@@ -31,8 +31,8 @@ func (s Schedule) Name() string {
 	return strings.Join(append(strings.Fields(s.Cron+" "+s.Zone), s.Run), " ")
 }
 
-// Check says what is wrong with a schedule. The error completes a sentence that begins with it. Whether there is the
-// function, only its script knows.
+// Check validates a schedule. The error message is a predicate whose subject is the schedule. Check cannot tell whether
+// the function exists.
 func (s Schedule) Check() error {
 	switch size := len(s.Cron) + len(s.Zone) + len(s.Run); {
 	case s.Every == 0 && s.Cron == "":
@@ -43,7 +43,7 @@ func (s Schedule) Check() error {
 		return fmt.Errorf("has cron, tz and run of %d bytes; together they may have %d, of UTF-8", size, maxText)
 	case s.Every != 0 && s.Zone != "":
 		return errors.New("has a tz, which only cron heeds; leave it out")
-	case s.Every != 0 && !(s.Every >= 1 && s.Every <= maxEvery): // nor NaN
+	case s.Every != 0 && !(s.Every >= 1 && s.Every <= maxEvery): // also rejects NaN
 		return fmt.Errorf("has every = %v; write seconds from 1 to %d, which is a year", s.Every, maxEvery)
 	case s.Every != 0:
 		return nil
@@ -55,9 +55,10 @@ func (s Schedule) Check() error {
 	return err
 }
 
-// parse reads zone and expression. The zones Local, localtime and right/UTC are not the same on all machines.
+// parse parses the expression and the zone. It rejects zones such as Local, localtime and right/UTC, which differ
+// between machines.
 func (s Schedule) parse() (*expression, *time.Location, error) {
-	zone, err := time.LoadLocation(s.Zone) // UTC without one
+	zone, err := time.LoadLocation(s.Zone) // an empty name is UTC
 	if err != nil || s.Zone == "Local" || s.Zone >= "a" {
 		return nil, nil, fmt.Errorf("has tz = %q, which is no time zone; use a name such as Europe/Berlin", s.Zone)
 	}
@@ -65,8 +66,8 @@ func (s Schedule) parse() (*expression, *time.Location, error) {
 	return times, zone, err
 }
 
-// Next gives the first time after another one at which the schedule is due; zero for none, or if this station
-// does not know the zone.
+// Next returns the schedule's first due time after the given time. It returns the zero time if there is none, or if
+// this station does not know the zone.
 func (s Schedule) Next(after time.Time) time.Time {
 	if s.Every != 0 {
 		return after.Add(s.interval())
@@ -78,8 +79,8 @@ func (s Schedule) Next(after time.Time) time.Time {
 	return times.next(after, zone)
 }
 
-// After gives the next time of a schedule that was due and runs now. This run makes up for all that were missed. What runs
-// every 60 seconds keeps its second, however late a run is.
+// After returns the next due time of a schedule that was due at due and runs now. This run replaces all missed ones. An
+// interval schedule keeps its phase, however late the run is.
 func (s Schedule) After(due, now time.Time) time.Time {
 	late := max(now.Sub(due), 0)
 	if s.Every != 0 {

@@ -16,9 +16,9 @@ import (
 // object or its storage restarted, because either may have lost commits that others have.
 type WriteSession struct {
 	ID    uint64   // see NewSessionID
-	After uint64   // the number of the commit that it went on from
-	Stamp hlc.Time // the highest one that the object had then
-	Entry string   // the last one of the object's log then
+	After uint64   // number of the commit that it continued from
+	Stamp hlc.Time // the object's highest stamp at its start
+	Entry string   // the object's last log entry at its start
 }
 
 // randomBits is the number of random low bits in a session ID. The high bits are the start time in seconds, so later IDs are higher.
@@ -29,10 +29,10 @@ func NewSessionID(now time.Time, before, random uint64) uint64 {
 	return max(uint64(max(now.Unix(), 0)), before>>randomBits+1)<<randomBits | random>>(64-randomBits)
 }
 
-// CommitID names a commit: no two of an object have the same.
+// CommitID uniquely identifies a commit of an object.
 type CommitID struct {
 	Position Position `json:"position"`
-	Session  uint64   `json:"run,omitempty"` // that made it
+	Session  uint64   `json:"run,omitempty"` // ID of the write session that made the commit
 }
 
 // CommitIDAt returns the head of a replica, given its position and its formatted write sessions.
@@ -46,7 +46,11 @@ func CommitIDAt(p Position, sessions string) CommitID {
 // Compare orders the heads of two replicas by epoch, then by write session, then by the number of commits. The object continues from
 // the higher one. Commits that only the lower one has form a branch.
 func (a CommitID) Compare(b CommitID) int {
-	return cmp.Or(cmp.Compare(a.Position.Epoch(), b.Position.Epoch()), cmp.Compare(a.Session, b.Session), cmp.Compare(a.Position, b.Position))
+	return cmp.Or(
+		cmp.Compare(a.Position.Epoch(), b.Position.Epoch()),
+		cmp.Compare(a.Session, b.Session),
+		cmp.Compare(a.Position, b.Position),
+	)
 }
 
 // Furthest returns the replica from which a new home continues.
@@ -62,9 +66,9 @@ func Furthest(replicas map[id.Station]CommitID) (best id.Station, at CommitID) {
 // Replica describes a replica's position and the write sessions that led to it.
 type Replica struct {
 	Position Position
-	Stamp    hlc.Time       // the highest one that it has
-	Entry    string         // the last one of its log
-	Sessions []WriteSession // that made it, oldest first; see ParseSessions
+	Stamp    hlc.Time       // its highest stamp
+	Entry    string         // its last log entry
+	Sessions []WriteSession // oldest first; see ParseSessions
 }
 
 // Head returns the ID of the replica's last commit.

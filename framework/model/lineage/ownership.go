@@ -19,23 +19,23 @@ type Position uint64
 
 const numberBits = 40
 
-// At is the Position after so many commits, the last one of an epoch.
+// At returns the Position of the commit with the given epoch and number.
 func At(epoch, number uint64) Position { return Position(epoch<<numberBits | number) }
 
-// Epoch is that of the last commit.
+// Epoch returns the epoch of the last commit.
 func (p Position) Epoch() uint64 { return uint64(p >> numberBits) }
 
-// Number counts the commits from the object's first one on.
+// Number returns the number of commits, counted across epochs.
 func (p Position) Number() uint64 { return uint64(p & (1<<numberBits - 1)) }
 
-// Next is the Position after one more commit in the same epoch.
+// Next returns the Position after one more commit in the same epoch.
 func (p Position) Next() Position { return p + 1 }
 
 func (p Position) String() string { return fmt.Sprintf("%d/%d", p.Epoch(), p.Number()) }
 
-// EpochStart is what a home tells the registry when it begins an epoch.
+// EpochStart is the message that a home sends to the registry when it starts an epoch.
 type EpochStart struct {
-	Epoch uint64 // that begins
+	Epoch uint64 // the epoch that starts
 	After uint64 // the epoch of the last commit in the home's replica
 }
 
@@ -44,9 +44,9 @@ type EpochStart struct {
 type Ownership struct {
 	Home         id.Station `json:"home"`
 	Epoch        uint64     `json:"epoch"`
-	StartedEpoch uint64     `json:"begun"`           // the last epoch that its home has begun; in those after it nobody wrote
+	StartedEpoch uint64     `json:"begun"`           // the last epoch that a home started; later ones have no writes
 	FirstEpoch   uint64     `json:"born,omitempty"`  // replicas from before this epoch belong to an earlier incarnation
-	Since        int64      `json:"since,omitempty"` // when Home got the object, in Unix milliseconds; only to be shown
+	Since        int64      `json:"since,omitempty"` // when Home took over, in Unix milliseconds; for display only
 }
 
 // New returns the ownership of an object without commits, whose home has nothing to catch up on. before is the ownership of the
@@ -62,8 +62,8 @@ func New(home id.Station, before Ownership) Ownership {
 // IsOpen reports whether the home has begun its epoch.
 func (l Ownership) IsOpen() bool { return l.Epoch == l.StartedEpoch }
 
-// MoveTo gives the object to a station, which then has to begin the next epoch. It may be the
-// home itself, if that one has lost commits.
+// MoveTo assigns the object to a station, which must then start the next epoch. That may be the current home, if it has
+// lost commits.
 func (l Ownership) MoveTo(s id.Station) Ownership {
 	l.Home = s
 	l.Epoch++
@@ -77,7 +77,7 @@ func (l Ownership) StartEpoch(s EpochStart) Ownership {
 	return l
 }
 
-// ChangeSet are the names of what some commits changed or deleted.
+// ChangeSet lists the keys and files that some commits changed or deleted.
 type ChangeSet struct{ Keys, Files []string }
 
 // CanMerge reports whether a branch can be merged, that is, whether the home has changed none of the branch's keys and files since
