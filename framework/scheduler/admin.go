@@ -52,13 +52,13 @@ func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []S
 				return list, true, nil
 			}
 			o, err := a.jobsOf(ctx, &page[i])
-			damaged := errs.Is(err, errs.Corrupt) // which must not hide the others
+			damaged := errs.Is(err, errs.Corrupt) // one damaged object must not hide the others
 			if damaged {
 				o.State, o.Reason, o.Next = JobsStopped, errs.From(err).Text(), time.Time{}
 			} else if err != nil {
 				return nil, false, err
 			}
-			if damaged || o.Waiting+o.Failed > 0 { // people may have cancelled all jobs of an import
+			if damaged || o.Waiting+o.Failed > 0 { // an operator may have canceled all jobs of an imported object
 				list = append(list, o.Summary)
 			}
 		}
@@ -68,7 +68,7 @@ func (a *Admin) Summaries(ctx context.Context, q storage.ObjectsQuery) (list []S
 	}
 }
 
-// DisabledReason says why no job runs at this station, whatever its object; empty if jobs run.
+// DisabledReason explains why this station runs no jobs at all. It returns "" if jobs run.
 func (a *Admin) DisabledReason() string {
 	switch {
 	case a.Disabled:
@@ -79,7 +79,8 @@ func (a *Admin) DisabledReason() string {
 	return ""
 }
 
-// ObjectJobs lists the jobs of an object that runs here. It asks storage and not the object, so that one whose calls hang answers too.
+// ObjectJobs lists the jobs of an object that runs here. It reads them from storage, so it works even if the object's
+// calls hang.
 func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, error) {
 	if err := a.InService(object); err != nil {
 		return JobList{}, err
@@ -104,7 +105,7 @@ func (a *Admin) ObjectJobs(ctx context.Context, object id.Object) (JobList, erro
 	return l, nil
 }
 
-// jobsOf reads the jobs of an object: those that wait, then those that failed permanently.
+// jobsOf reads an object's waiting jobs, followed by its permanently failed ones.
 func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList, err error) {
 	l.Summary = Summary{Object: info.Object, State: JobsWaiting}
 	add := func(j *jobs.Job) {
@@ -144,15 +145,15 @@ func (a *Admin) jobsOf(ctx context.Context, info *storage.ObjectInfo) (l JobList
 	return l, err
 }
 
-// title names a job for people.
+// title returns a job's display name.
 func title(j *jobs.Job) string {
-	if j.Name == j.ID { // the script gave it none
+	if j.Name == j.ID { // the script did not name it
 		return j.Does()
 	}
 	return j.Name
 }
 
-// eachJob yields as many jobs as a query asks for, and says whether there are more.
+// eachJob yields up to q.Limit jobs, and reports whether there are more.
 func (a *Admin) eachJob(ctx context.Context, q storage.StateQuery, yield func(*jobs.Job) bool) (more bool, err error) {
 	for left := q.Limit; left > 0; {
 		q.Limit = min(left, storage.MaxPage)
@@ -183,7 +184,7 @@ func (a *Admin) eachFailedJob(ctx context.Context, object id.Object, yield func(
 	return err
 }
 
-// shortPayload is how many bytes of a payload are listed.
+// shortPayload is the size in bytes of the largest payload that is listed.
 const shortPayload = 1 << 10
 
 func listed(j *jobs.Job) ListedJob {
@@ -197,7 +198,8 @@ func listed(j *jobs.Job) ListedJob {
 	return l
 }
 
-// ManageJob does with a job what people order. If it runs now, run says how it ended; that is nil if the job takes longer than a call may.
+// ManageJob applies an operator's order to a job. If that starts the job, ManageJob waits and returns the run. run is
+// nil if the job takes longer than the time limit of a call.
 func (a *Admin) ManageJob(ctx context.Context, order JobOrder) (run *JobRun, err error) {
 	runs := order.Action != CancelJob
 	if why := a.DisabledReason(); why != "" && runs {
@@ -208,7 +210,7 @@ func (a *Admin) ManageJob(ctx context.Context, order JobOrder) (run *JobRun, err
 	if err != nil || !runs {
 		return nil, err
 	}
-	a.Scheduler.Wake(order.Object) // it may rest after jobs that could not run
+	a.Scheduler.Wake(order.Object) // the scheduler may be backing off
 	ctx, cancel := context.WithTimeout(ctx, a.Queue.Kernel.Limits.Time)
 	defer cancel()
 	if ended, ok := a.Scheduler.Await(ctx, order.Object, j.RunKey(), began); ok {
@@ -217,12 +219,12 @@ func (a *Admin) ManageJob(ctx context.Context, order JobOrder) (run *JobRun, err
 	return run, nil
 }
 
-// RetryJobs runs all jobs of an object now that have failed, and says how many.
+// RetryJobs starts all jobs of an object whose last attempt failed, and returns their number.
 func (a *Admin) RetryJobs(ctx context.Context, object id.Object, requestID string) (n int, err error) {
 	if why := a.DisabledReason(); why != "" {
 		return 0, errs.New(errs.Conflict, "jobs_stopped", "%s", why)
 	}
 	n, err = a.Queue.RetryJobs(ctx, object, requestID, func(j jobs.Job) bool { return a.Scheduler.IsSending(object, j) })
-	a.Scheduler.Wake(object) // it may rest after jobs that could not run
+	a.Scheduler.Wake(object) // the scheduler may be backing off
 	return n, err
 }

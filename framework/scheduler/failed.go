@@ -14,32 +14,32 @@ import (
 )
 
 const (
-	// scanTime is how long a scan for failed jobs may take. The next one goes on where it ended.
+	// scanTime limits one scan for failed jobs. The next scan continues where it stopped.
 	scanTime = 300 * time.Millisecond
-	// Between two scans is a pause of scanPause, or of scanShare times what the last one took if that is more.
+	// The pause between scans is scanPause, or scanShare times the duration of the last scan if that is longer.
 	scanPause = time.Second
 	scanShare = 100
 	// maxQuoted limits the title and the error of a failed job, in bytes.
 	maxQuoted = 300
 )
 
-// failedScan knows which objects have jobs that failed permanently. It reads these from storage, and again only if the object has
-// changed since. So it wakes no object.
+// failedScan tracks the objects that have permanently failed jobs. It reads them from storage, so it loads no object,
+// and rereads only objects that have changed.
 type failedScan struct {
 	mu     sync.Mutex
 	next   time.Time // when to scan again
 	after  id.Object // where the next scan begins
 	before map[id.Object]FailedJobs
-	now    map[id.Object]FailedJobs // what the present round has found, up to after
-	found  map[id.Object]FailedJobs // of all these, those with failed jobs; never changed
+	now    map[id.Object]FailedJobs // results of the current round, up to after
+	found  map[id.Object]FailedJobs // the entries of before and now that have failed jobs; read-only
 }
 
 // FailedJobs summarizes the jobs of an object that failed permanently.
 type FailedJobs struct {
 	Count int
 	Since time.Time // when the first one failed
-	Title string    // of the last one; redacted and shortened
-	Error string    // of the last one; shortened
+	Title string    // title of the last one, redacted and shortened
+	Error string    // error of the last one, shortened
 
 	incarnation, sequence uint64 // the commit that was scanned
 }
@@ -50,7 +50,7 @@ func (a *Admin) FailedJobs(ctx context.Context) (map[id.Object]FailedJobs, error
 	return a.failed.list(ctx, a)
 }
 
-// list gives the objects with failed jobs, as far as they have been scanned.
+// list scans if a scan is due, and returns the objects with failed jobs found so far.
 func (f *failedScan) list(ctx context.Context, a *Admin) (map[id.Object]FailedJobs, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -71,7 +71,7 @@ func (f *failedScan) list(ctx context.Context, a *Admin) (map[id.Object]FailedJo
 	return f.found, err
 }
 
-// scan looks at the objects behind f.after, until there are no others or its time is over.
+// scan visits the objects after f.after, until none is left or scanTime has passed.
 func (f *failedScan) scan(ctx context.Context, a *Admin) error {
 	end := time.Now().Add(scanTime)
 	if f.now == nil {
@@ -101,7 +101,7 @@ func (f *failedScan) scan(ctx context.Context, a *Admin) error {
 // scanObject reads the failed jobs of an object that runs here, unless it has not changed.
 func (f *failedScan) scanObject(ctx context.Context, a *Admin, o *storage.ObjectInfo) error {
 	if o.Due <= storage.Held || a.Elsewhere(o.Object) != "" || a.InService(o.Object) != nil {
-		return nil //nolint:nilerr // no job of such an object runs
+		return nil //nolint:nilerr // such an object runs no jobs
 	}
 	seen := f.before[o.Object]
 	if seen.incarnation != o.Incarnation || seen.sequence != o.Sequence {
@@ -113,7 +113,7 @@ func (f *failedScan) scanObject(ctx context.Context, a *Admin, o *storage.Object
 			}
 			seen.Title, seen.Error = quotedTitle(j), textutil.Clip(j.Error, maxQuoted)
 		})
-		if errs.Is(err, errs.Corrupt) { // its calls say so, and it must not hide the others
+		if errs.Is(err, errs.Corrupt) { // its calls report the damage, and it must not hide the others
 			err = nil
 		}
 		if err != nil {

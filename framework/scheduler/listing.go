@@ -8,23 +8,23 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Summary says in a few numbers what an object does by itself.
+// Summary summarizes an object's jobs.
 type Summary struct {
 	Object  id.Object
 	State   JobsState
-	Reason  string    // it fails, or does not act; may be empty
-	Next    time.Time // when it acts next; zero for never, or if it does not act
-	Waiting int       // jobs, and schedules; up to MaxListed
-	Retried int       // of them those that have failed so far
-	Failed  int       // jobs that failed permanently
+	Reason  string    // why its jobs are failing or stopped; may be empty
+	Next    time.Time // when the next job is due; zero if there is none or jobs are stopped
+	Waiting int       // number of waiting jobs and schedules, up to MaxListed
+	Retried int       // number of waiting jobs that have failed before
+	Failed  int       // number of jobs that failed permanently
 }
 
-// JobsState says what people must know first of an object's jobs.
+// JobsState is the overall state of an object's jobs.
 type JobsState string
 
-// The states. What is first here counts if there are several.
+// The values of JobsState. If several apply, the first one wins.
 const (
-	JobsStopped JobsState = "stopped" // the object does not act; Why says what to do
+	JobsStopped JobsState = "stopped" // no jobs run; Summary.Reason explains what to do
 	JobsFailing JobsState = "failing" // a job failed permanently, or failed at its last attempt
 	JobsWaiting JobsState = "waiting"
 )
@@ -32,42 +32,42 @@ const (
 // MaxListed limits the waiting jobs of an object that are counted and listed, and the failed jobs that are listed.
 const MaxListed = 1000
 
-// JobList is what an object does by itself, in detail.
+// JobList lists an object's jobs in detail.
 type JobList struct {
 	Summary
-	Jobs  []ListedJob // those that failed permanently, then those that run, then those that wait, each in the order of time
-	More  bool        // jobs wait that are not listed
-	Ended []JobRun    // the last ones at this station, the newest first
+	Jobs  []ListedJob // permanently failed, then running, then waiting jobs, each in time order
+	More  bool        // some jobs are not listed
+	Ended []JobRun    // recent runs on this station, newest first
 }
 
-// JobState is what a job does.
+// JobState is the state of one job.
 type JobState string
 
 // The states of a job.
 const (
-	JobFailed  JobState = "failed" // for good
+	JobFailed  JobState = "failed" // failed permanently
 	JobRunning JobState = "running"
 	JobWaiting JobState = "waiting"
 )
 
-// Rank says which state people must see first: that with the lowest rank.
+// Rank returns the state's sort order in a listing. Lower ranks come first.
 func (s JobState) Rank() int { return slices.Index([]JobState{JobFailed, JobRunning, JobWaiting}, s) }
 
-// ListedJob is a job of an object, as people see it.
+// ListedJob is a job as shown to operators.
 type ListedJob struct {
 	State   JobState
-	Key     string // see Job.ID
+	Key     string // see jobs.Job.RunKey
 	Name    string
 	Action  string          // the function that it calls, or what it sends
-	Due     time.Time       // or when it failed permanently
-	Failed  int             // attempts so far; of a schedule, times in a row
-	Error   string          // of the last attempt, or of the last time
-	Payload json.RawMessage // if it is short
+	Due     time.Time       // when it is due, or when it failed permanently
+	Failed  int             // failed attempts; for a schedule, consecutive failures
+	Error   string          // error of the last attempt or scheduled run
+	Payload json.RawMessage // omitted if it is large
 }
 
 // JobRun is one run of a job.
 type JobRun struct {
-	Key       string // see Job.ID
+	Key       string // see jobs.Job.RunKey
 	Name      string
 	Action    string
 	Due       time.Time
@@ -75,24 +75,24 @@ type JobRun struct {
 	Started   time.Time
 	Took      time.Duration
 	Error     string // why it failed; empty if it did not
-	RequestID string // that its log entries have
+	RequestID string // the request ID in its log entries
 }
 
-// JobAction is what people do with a job.
+// JobAction is an operator's action on a job.
 type JobAction string
 
-// The actions.
+// The values of JobAction.
 const (
 	RunJob     JobAction = "run"
 	RetryJob   JobAction = "retry"
 	CancelJob  JobAction = "cancel"
-	ResumeJobs JobAction = "resume" // of an object that was imported
+	ResumeJobs JobAction = "resume" // resumes the jobs of an imported object
 )
 
-// JobOrder is an action of people.
+// JobOrder is an operator's request to apply an action.
 type JobOrder struct {
 	Object    id.Object
 	Action    JobAction
-	Name      string // of the job, or what it does if no other does that, see ListedJob; not for ResumeJobs
+	Name      string // the job's name, or its ListedJob.Action if that is unique; unused for ResumeJobs
 	RequestID string
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // ManageJob applies an operator's order to one job. It returns the job as it is scheduled now, or as it was before it was
-// cancelled. sending reports whether a job's request or email is being sent, which cannot be undone. It returns
+// canceled. sending reports whether a job's request or email is being sent, which cannot be undone. It returns
 // errs.NotFound if there is no such job, and errs.Conflict if the order does not fit the job's state.
 func (q Queue) ManageJob(ctx context.Context, order JobOrder, sending func(jobs.Job) bool) (j jobs.Job, err error) {
 	err = q.Kernel.Update(ctx, order.Object, order.RequestID, func(_ context.Context, tx kernel.Tx) error {

@@ -12,23 +12,23 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// progress says how far an object has come with what is due.
+// progress describes how far an object got with its due jobs. Higher values are worse.
 type progress int
 
 const (
-	done  progress = iota // with all of it
-	later                 // but for jobs that cannot run now
-	stuck                 // none could run
-	away                  // the station is not its home, or not sure of that
+	done  progress = iota // all jobs ran
+	later                 // some jobs cannot run now
+	stuck                 // no job could run
+	away                  // this station is not the object's home, or cannot confirm it
 )
 
-// process has an object do what is due, and says when to look at it again.
+// process runs an object's due jobs and sets its next alarm.
 func (s *Scheduler) process(ctx context.Context, object id.Object) {
 	some, how := s.runDue(ctx, object)
 	s.change(object, func(a *alarm) {
 		now := time.Now()
 		switch a.busy = false; {
-		case a.woken || how == done && (some || a.due.After(now)): // somebody has asked for a look meanwhile, or nothing waits
+		case a.woken || how == done && (some || a.due.After(now)): // Wake was called meanwhile, or no job is left waiting
 			a.after, a.pause = time.Time{}, 0
 			if some && a.due.Before(now.Add(soon)) && !a.due.IsZero() {
 				a.after = now.Add(s.repeats.Reserve().Delay()).Round(0)
@@ -36,18 +36,18 @@ func (s *Scheduler) process(ctx context.Context, object id.Object) {
 			return
 		case how == away || how == later:
 			a.pause = firstPause
-		default: // nor is the object asked again and again if nothing was due after all
+		default: // also back off if nothing was due after all
 			a.pause = min(max(2*a.pause, firstPause), lastPause)
 		}
-		a.after = now.Add(a.pause).Round(0) // due is no time of the monotonic clock either
+		a.after = now.Add(a.pause).Round(0) // strip the monotonic reading, which due lacks too
 	})
 }
 
-// maxWaiting is how many jobs of an object wait for other servers at the same time.
+// maxWaiting limits the jobs of one object that wait for other servers concurrently.
 const maxWaiting = 20
 
-// runDue runs the jobs of an object that are due, one after another, and says whether there were some. If one waits for another
-// server, the next begins.
+// runDue runs an object's due jobs in order, and reports whether there were any. When a job waits for another server,
+// the next one starts.
 func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, how progress) {
 	if !s.IsHome(object) {
 		return false, away
@@ -103,7 +103,7 @@ func (s *Scheduler) runDue(ctx context.Context, object id.Object) (some bool, ho
 	return len(due) > 0, how
 }
 
-// runOne calls the function of a job and records a failure. started and waits are as in host.Job.
+// runOne calls a job's function and records a failure. started and waits are as in model.Job.
 func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, started time.Time, waits func()) progress {
 	if j.Killed > 0 {
 		select {
@@ -112,7 +112,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 		case <-ctx.Done():
 			return stuck
 		}
-		if j.Killed > 1 { // nobody could find out what is wrong with a station that ends at each start
+		if j.Killed > 1 { // give the operator time to diagnose a station that dies at every start
 			sleep(ctx, jobs.Wait(min(j.Killed, 4)))
 		}
 	}
@@ -124,7 +124,7 @@ func (s *Scheduler) runOne(ctx context.Context, object id.Object, j jobs.Job, st
 	job := c.Job
 	job.Started = started
 	err := s.call(ctx, c)
-	defer func() { s.runs.finish(now, !job.StaysScheduled(err), err) }() // once it is stored what becomes of the job
+	defer func() { s.runs.finish(now, !job.StaysScheduled(err), err) }() // after the job's outcome is stored
 	switch {
 	case err == nil:
 		return done
@@ -169,7 +169,7 @@ func isTemporary(err error) bool {
 	return false
 }
 
-// call calls the function of a job. If ctx ends, a call that has begun goes on.
+// call calls a job's function. A call that has started continues even if ctx ends.
 func (s *Scheduler) call(ctx context.Context, c model.Call) error {
 	if err := s.runningLog.add(c.Object, c.Job.Key); err != nil {
 		return errs.Wrap(errs.Unavailable, "scheduler", err, "The station cannot note that the job runs.")
@@ -180,7 +180,7 @@ func (s *Scheduler) call(ctx context.Context, c model.Call) error {
 	defer time.AfterFunc(startingTime, old).Stop()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c.Deadline = time.Now().Add(s.Kernel.Limits.MaxTime) // waiting included: the script has the time of a call
+	c.Deadline = time.Now().Add(s.Kernel.Limits.MaxTime) // includes waiting; the script still has the usual time limit
 	_, err := s.Kernel.Invoke(ctx, c)
 	if failed := s.runningLog.remove(c.Object, c.Job.Key); failed != nil {
 		s.Log.Warn("the station cannot note that a job has ended", "object", c.Object, "job", c.Job.Name, "error", failed)
@@ -188,13 +188,17 @@ func (s *Scheduler) call(ctx context.Context, c model.Call) error {
 	return err
 }
 
-// interrupted notes in a job that the station was killed while it ran.
+// interrupted records in a job that the station was killed while running it.
 func (s *Scheduler) interrupted(ctx context.Context, object id.Object, job *jobs.Job) progress {
 	_, err := s.ChangeJob(ctx, object, job, func(j jobs.Job) (*jobs.Job, storage.Entry) {
 		next, note := j.Interrupted(time.Now()), storage.Entry{}
 		if next.Key() != job.Key() {
-			s.Log.Error("a job does not run for now, since the station was killed each time it ran", "object", object, "job", j.Name, "times", next.Killed)
-			note = storage.Entry{Level: storage.Error, Message: "the job " + j.Name + " does not run for now, since the station was killed each time it ran"}
+			s.Log.Error("a job does not run for now, since the station was killed each time it ran",
+				"object", object, "job", j.Name, "times", next.Killed)
+			note = storage.Entry{
+				Level:   storage.Error,
+				Message: "the job " + j.Name + " does not run for now, since the station was killed each time it ran",
+			}
 		}
 		return &next, note
 	})

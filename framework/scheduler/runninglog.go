@@ -12,19 +12,19 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// runningLog name the jobs that run, in a file with a line for each. So a station that was killed knows which of them may have done
-// it. Nobody waits for the disk: a process that ends takes nothing along that it has written, and no job causes a power cut.
+// runningLog records the running jobs in a file, one per line, so that after a crash the station knows which jobs may
+// have caused it. It does not fsync: written data survives the death of the process, and no job causes a power failure.
 type runningLog struct {
-	name string // of the file; empty if nothing is noted
+	name string // file name; empty disables the file
 
 	mu    sync.Mutex
 	file  *os.File // nil before the first job
-	size  int      // of the file
+	size  int      // file size in bytes
 	lines []string
-	found map[string]bool // lines of an earlier process
+	found map[string]bool // lines left by the previous process
 }
 
-// open reads what an earlier process has left in a file; an empty name is for none.
+// open reads the lines that the previous process left in a file. An empty name disables the file.
 func (n *runningLog) open(name string) error {
 	left, err := os.ReadFile(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -41,7 +41,7 @@ func lineOf(object id.Object, key string) string {
 	return string(object) + "\t" + strings.TrimPrefix(key, jobs.Reserved) + "\n"
 }
 
-// ranBefore reports, once, whether a job ran when an earlier process ended.
+// ranBefore reports whether a job was running when the previous process ended. It returns true only once per job.
 func (n *runningLog) ranBefore(object id.Object, key string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -51,7 +51,7 @@ func (n *runningLog) ranBefore(object id.Object, key string) bool {
 	return found
 }
 
-// close closes the file, once no job runs.
+// close closes the file. No job may be running.
 func (n *runningLog) close() error {
 	if n.file == nil {
 		return nil
@@ -59,7 +59,7 @@ func (n *runningLog) close() error {
 	return n.file.Close()
 }
 
-// add notes that a job runs, until end.
+// add records that a job is running, until remove is called.
 func (n *runningLog) add(object id.Object, key string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -79,7 +79,7 @@ func (n *runningLog) remove(object id.Object, key string) error {
 	return n.write()
 }
 
-// write replaces what the file has. Empty lines fill the rest of it.
+// write overwrites the file, padding it to its previous size with empty lines.
 func (n *runningLog) write() error {
 	if n.name == "" {
 		return nil

@@ -14,27 +14,27 @@ import (
 )
 
 const (
-	keptRuns  = 20       // of an object
-	runsBytes = 16 << 20 // of all, about; the oldest go first
-	runSize   = 512      // what a run takes beside its texts, about
+	keptRuns  = 20       // finished runs kept per object
+	runsBytes = 16 << 20 // approximate total size; the oldest runs are dropped first
+	runSize   = 512      // approximate size of a run without its strings
 	errorSize = 1 << 10  // bytes of an error that are kept
 )
 
-// runs knows which jobs run, and how the last ones of each object ended.
+// runs tracks the running jobs and each object's recent runs.
 type runs struct {
 	mu      sync.Mutex
 	running map[id.Object][]*run
-	ended   map[id.Object][]*list.Element // the oldest first; the values are *run
-	all     *list.List                    // in the order in which they ended
+	ended   map[id.Object][]*list.Element // *run values, oldest first
+	all     *list.List                    // all finished runs, oldest first
 	bytes   int
-	news    chan struct{} // is closed at the next end
+	news    chan struct{} // closed when the next run finishes
 }
 
 // run is one run of a job.
 type run struct {
 	JobRun
 	object id.Object
-	sends  bool // something leaves the station, which nobody can take back
+	sends  bool // it sends a request or an email, which cannot be undone
 }
 
 func newRuns() *runs {
@@ -43,10 +43,16 @@ func newRuns() *runs {
 
 func (r *run) size() int { return runSize + len(r.Key) + len(r.Name) + len(r.Action) + len(r.Error) }
 
-// start notes that a job begins; end or drop must follow.
+// start records that a job has started. The caller must call finish.
 func (r *runs) start(object id.Object, j *jobs.Job, requestID string, sends bool) *run {
 	one := &run{object: object, sends: sends, JobRun: JobRun{
-		Key: j.RunKey(), Name: j.Name, Action: textutil.Clip(j.Does(), errorSize), Due: j.Due, Attempt: j.Attempt(), Started: time.Now(), RequestID: requestID,
+		Key:       j.RunKey(),
+		Name:      j.Name,
+		Action:    textutil.Clip(j.Does(), errorSize),
+		Due:       j.Due,
+		Attempt:   j.Attempt(),
+		Started:   time.Now(),
+		RequestID: requestID,
 	}}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -54,7 +60,7 @@ func (r *runs) start(object id.Object, j *jobs.Job, requestID string, sends bool
 	return one
 }
 
-// drop forgets a job that has not run after all. The caller holds the lock.
+// drop removes a run from the running ones. The caller holds r.mu.
 func (r *runs) drop(one *run) {
 	left := slices.DeleteFunc(r.running[one.object], func(other *run) bool { return other == one })
 	if r.running[one.object] = left; len(left) == 0 {
@@ -62,7 +68,7 @@ func (r *runs) drop(one *run) {
 	}
 }
 
-// finish notes how a job has ended. It was no run if the job did not begin.
+// finish records how a run ended. If began is false, the run is discarded.
 func (r *runs) finish(one *run, began bool, err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -95,7 +101,7 @@ func (r *runs) forget(oldest *list.Element) {
 	}
 }
 
-// Runs gives the jobs of an object that run at this station, and how the last ones ended here, the newest first.
+// Runs returns an object's running jobs on this station, and its recent runs, newest first.
 func (s *Scheduler) Runs(object id.Object) (running, ended []JobRun) {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
@@ -120,14 +126,14 @@ func (s *Scheduler) Finishing(object id.Object) bool {
 	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return time.Since(one.Started) < finishTime })
 }
 
-// IsSending reports whether something is just being sent for a job.
+// IsSending reports whether a job's request or email is currently being sent.
 func (s *Scheduler) IsSending(object id.Object, j jobs.Job) bool {
 	s.runs.mu.Lock()
 	defer s.runs.mu.Unlock()
 	return slices.ContainsFunc(s.runs.running[object], func(one *run) bool { return one.sends && one.Key == j.RunKey() })
 }
 
-// Await waits until a run of a job has ended that began later than a time. ended is false if ctx ended before.
+// Await waits for the end of a run with the given key that started after since. ended is false if ctx ends first.
 func (s *Scheduler) Await(ctx context.Context, object id.Object, key string, since time.Time) (last JobRun, ended bool) {
 	for {
 		s.runs.mu.Lock()
