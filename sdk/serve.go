@@ -1,5 +1,5 @@
-// Package sdk is what the authors of plugins import: Serve runs a plugin, Log
-// gives its logger. The contracts are in the packages below.
+// Package sdk is the entry point for plugin authors: Serve runs a plugin and Log returns its logger. The subpackages
+// define the interfaces that plugins implement.
 package sdk
 
 import (
@@ -27,12 +27,11 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// Serve runs a plugin until its kernel ends it, and does not return. It is the
-// whole of a plugin's main:
+// Serve runs a plugin until the kernel stops it. It never returns, and is all that a plugin's main function needs:
 //
 //	func main() { sdk.Serve(mystore.New(sdk.Log())) }
 //
-// A program that no station started says so and exits with 1.
+// If the program was not started by a station, Serve prints a message and exits with status 1.
 func Serve(p plugin.Plugin) {
 	slog.SetDefault(Log())
 	if err := serve(p); err != nil {
@@ -43,7 +42,7 @@ func Serve(p plugin.Plugin) {
 }
 
 func serve(p plugin.Plugin) error {
-	var link *net.UnixConn // there is none where no station started it, as goplugin.Serve says then
+	var link *net.UnixConn // nil if no station started this process, which goplugin.Serve reports
 	if os.Getenv(kernelside.Handshake.MagicCookieKey) == kernelside.Handshake.MagicCookieValue {
 		if err := watchLifeline(); err != nil {
 			return err
@@ -72,7 +71,7 @@ func serve(p plugin.Plugin) error {
 		return fmt.Errorf("%T implements none of the contracts storage.Storage, transport.Transport and cluster.Cluster", p)
 	}
 	heap.Spare()
-	go heap.Tend(context.Background()) // as long as the process lives
+	go heap.Tend(context.Background()) // runs for the lifetime of the process
 	goplugin.Serve(&goplugin.ServeConfig{
 		HandshakeConfig:  kernelside.Handshake,
 		VersionedPlugins: map[int]goplugin.PluginSet{kernelside.ProtocolVersion: set},
@@ -82,8 +81,8 @@ func serve(p plugin.Plugin) error {
 	return nil
 }
 
-// keepStdout leaves standard output to go-plugin, which reads one line of it. What a program writes to
-// descriptor 1 past os.Stdout, as a C library may, goes to the station's log: else the writer would wait for ever.
+// keepStdout reserves the original standard output for go-plugin, which reads only one line from it. Direct writes to
+// descriptor 1, from a C library for example, are redirected to the station's log. Otherwise they would block forever.
 func keepStdout() error {
 	out, err := unix.Dup(1)
 	if err != nil {
@@ -94,21 +93,22 @@ func keepStdout() error {
 	return unix.Dup2(2, 1)
 }
 
-// Log gives a plugin's logger. What it writes reaches the station's log with
-// the plugin's name. (A plugin's standard output belongs to go-plugin.)
+// Log returns a logger that writes to the station's log under the plugin's name. Do not log to standard output, which
+// is reserved for go-plugin.
 func Log() *slog.Logger {
 	return slog.New(slog.NewJSONHandler(os.Stderr, &slog.HandlerOptions{
-		Level: slog.LevelDebug, // the station filters
+		Level: slog.LevelDebug, // the station applies its own level
 		ReplaceAttr: func(groups []string, a slog.Attr) slog.Attr {
 			if len(groups) > 0 {
 				return a
 			}
-			switch a.Key { // the keys that go-plugin reads from a plugin's log
+			switch a.Key { // use the keys that go-plugin expects
 			case slog.TimeKey:
 				if a.Value.Kind() != slog.KindTime {
-					break // the plugin's own
+					break // an attribute of the plugin with the same key
 				}
-				a = slog.String("@timestamp", a.Value.Time().Format("2006-01-02T15:04:05.000000Z07:00")) // else the line is not read as one
+				// go-plugin does not parse the line as a log record unless the time has this format.
+				a = slog.String("@timestamp", a.Value.Time().Format("2006-01-02T15:04:05.000000Z07:00"))
 			case slog.LevelKey:
 				a.Key = "@level"
 			case slog.MessageKey:
@@ -119,7 +119,7 @@ func Log() *slog.Logger {
 	}))
 }
 
-// listener is the socket that the kernel passed, nil where it passed none.
+// listener returns the socket that the kernel passed, or nil if there is none.
 func listener() (net.Listener, error) {
 	f, err := passed(kernelside.ListenerEnv)
 	if f == nil || err != nil {
@@ -131,12 +131,12 @@ func listener() (net.Listener, error) {
 		return nil, fmt.Errorf("%s: %w", kernelside.ListenerEnv, err)
 	}
 	if u, ok := ln.(*net.UnixListener); ok {
-		u.SetUnlinkOnClose(false) // the path is the kernel's
+		u.SetUnlinkOnClose(false) // the kernel owns the socket file
 	}
 	return ln, nil
 }
 
-// openLink gives the plugin's end of the link.
+// openLink returns the plugin's end of the link to the kernel.
 func openLink() (*net.UnixConn, error) {
 	f, err := passed(kernelside.LinkEnv)
 	if err != nil {
@@ -152,7 +152,7 @@ func openLink() (*net.UnixConn, error) {
 	return conn, nil
 }
 
-// passed is the file that the kernel named in an environment variable, nil where it is not set.
+// passed returns the inherited file whose descriptor is in the environment variable env, or nil if env is not set.
 func passed(env string) (*os.File, error) {
 	v, ok := os.LookupEnv(env)
 	if !ok {
@@ -162,6 +162,6 @@ func passed(env string) (*os.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%s is %q, which is no file descriptor", env, v)
 	}
-	syscall.CloseOnExec(int(n)) // a program that the plugin starts must not keep it open
+	syscall.CloseOnExec(int(n)) // child processes must not keep it open
 	return os.NewFile(uintptr(n), env), nil
 }

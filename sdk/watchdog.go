@@ -8,10 +8,9 @@ import (
 	"github.com/dbbasic/station/sdk/kernelside"
 )
 
-// watchLifeline ends the process when its kernel is gone. The kernel holds the
-// write end of a pipe and never writes; the operating system closes it however
-// the kernel ends. Every plugin must be able to end at any instant, so there is
-// nothing to wait for.
+// watchLifeline exits the process when the kernel is gone. The kernel holds the write end of a pipe, which the
+// operating system closes no matter how the kernel exits. There is no graceful shutdown, because every plugin must
+// tolerate being killed at any time.
 func watchLifeline() error {
 	f, err := passed(kernelside.LifelineEnv)
 	if err != nil {
@@ -21,7 +20,7 @@ func watchLifeline() error {
 		return fmt.Errorf("the station passed no lifeline (%s): plugin and station are of different versions", kernelside.LifelineEnv)
 	}
 	go func() {
-		// Nothing is ever written, so that any end of the read is the kernel's end.
+		// The kernel never writes to the pipe, so Copy returns only when the kernel has exited.
 		_, _ = io.Copy(io.Discard, f)
 		os.Exit(0)
 	}()
