@@ -5,26 +5,28 @@ import (
 	"sync/atomic"
 )
 
-// Buckets counts observations for a Metric of the type Histogram. It is safe for
-// concurrent use, and costs some nanoseconds an observation.
+// Buckets counts observations for a Histogram metric. It is safe for concurrent use, and an observation takes a few
+// nanoseconds.
 type Buckets struct {
 	bounds []float64
 	counts []atomic.Uint64
 	sum    atomic.Uint64 // math.Float64bits
 }
 
-// NewBuckets gives empty buckets with these upper bounds, which must rise.
+// NewBuckets returns empty buckets with the given upper bounds, which must be in ascending order.
 func NewBuckets(bounds ...float64) *Buckets {
 	return &Buckets{bounds: bounds, counts: make([]atomic.Uint64, len(bounds)+1)}
 }
 
-// NewDurations gives empty buckets for seconds: from 0.1 ms to the longest that work on
-// a disk takes in good order, and to the further bounds, which go on from 2.5 s.
+// NewDurations returns empty buckets for durations in seconds. The bounds run from 0.1 ms to 2.5 s, which covers normal
+// disk operations. Any further bounds are appended and must be greater than 2.5.
 func NewDurations(further ...float64) *Buckets {
-	return NewBuckets(append([]float64{0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5}, further...)...)
+	return NewBuckets(append([]float64{
+		0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5,
+	}, further...)...)
 }
 
-// Observe counts one value.
+// Observe records one value.
 func (b *Buckets) Observe(v float64) {
 	i := 0
 	for i < len(b.bounds) && v > b.bounds[i] {

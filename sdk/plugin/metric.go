@@ -9,40 +9,40 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// The most that a plugin may report, so that no plugin floods what reads it.
+// Limits on a plugin's metrics. They keep a plugin from flooding the monitoring system.
 const (
-	MaxMetrics = 64  // of a plugin
-	MaxSamples = 32  // of a metric
-	MaxBounds  = 32  // of a Histogram
-	MaxHelp    = 200 // bytes of a Help
+	MaxMetrics = 64  // metrics per plugin
+	MaxSamples = 32  // samples per metric
+	MaxBounds  = 32  // bucket bounds per histogram
+	MaxHelp    = 200 // length of Metric.Help in bytes
 )
 
-// Metric is one thing that a plugin counts or measures. The station's metrics
-// show it as station_KIND_NAME, with the plugin's name as a label.
+// Metric is a quantity that a plugin counts or measures. The station exports it as station_KIND_NAME, with the plugin's
+// name as a label.
 type Metric struct {
-	Name    string     // a-z, 0-9 and _, with its unit, such as journal_bytes; only a Counter ends in _total, and it must
-	Help    string     // what it is: one line
-	Type    MetricType // what its values mean
-	Label   string     // what tells its samples apart, such as "status"; empty where there is only one
-	Bounds  []float64  // of a Histogram: the upper bounds of its buckets, rising; one more bucket is above the last
-	Samples []Sample   // none of a metric that has no value yet
+	Name    string // a-z, 0-9 and _, including the unit, as in journal_bytes; ends in _total if and only if Type is Counter
+	Help    string // one-line description
+	Type    MetricType
+	Label   string    // name of the label that distinguishes the samples, such as "status"; empty for a single sample
+	Bounds  []float64 // Histogram only: upper bucket bounds in ascending order; an overflow bucket follows the last
+	Samples []Sample  // empty if the metric has no value yet
 }
 
 // Sample is one value of a Metric.
 type Sample struct {
-	Label  string   // the value of the metric's label: one of a few that the plugin's author knows, never what comes from outside
-	Value  float64  // of a Histogram: the sum of all that was observed
-	Counts []uint64 // of a Histogram: how many were observed in each bucket, one more than Bounds
+	Label  string   // value of the metric's label; must come from a small fixed set, never from external input
+	Value  float64  // for a Histogram, the sum of all observations
+	Counts []uint64 // Histogram only: observations per bucket, with one more element than Metric.Bounds
 }
 
-// MetricType says what the values of a metric mean.
+// MetricType determines how the values of a metric are interpreted.
 type MetricType string
 
-// The types of metrics.
+// Metric types.
 const (
-	Counter   MetricType = "counter"   // only rises while the process lives
-	Gauge     MetricType = "gauge"     // rises and falls
-	Histogram MetricType = "histogram" // how many observations were how large
+	Counter   MetricType = "counter"   // never decreases during the life of the process
+	Gauge     MetricType = "gauge"     // can go up and down
+	Histogram MetricType = "histogram" // distribution of observed values
 )
 
 var metricName = regexp.MustCompile(`^[a-z][a-z0-9]*(_[a-z0-9]+)*$`)
@@ -119,7 +119,7 @@ func rising(bounds []float64) bool {
 // One returns the single sample of a metric that has no label.
 func One(value float64) []Sample { return []Sample{{Value: value}} }
 
-// Total is how many observations a sample of a Histogram has.
+// Total returns the number of observations in a Histogram sample.
 func (s *Sample) Total() uint64 {
 	n := uint64(0)
 	for _, c := range s.Counts {

@@ -9,33 +9,33 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Option declares one setting of a plugin. The declaration is what parses the
-// setting, what gives its default, and what documents it.
+// Option declares one setting of a plugin. The declaration is used to parse the setting, supply its default and
+// document it.
 type Option struct {
-	Name    string   // a-z, 0-9 and _, beginning with a letter; not one of Reserved
-	Type    Type     // how the text of a value is read
-	Default string   // the text of the value where none is given
-	OneOf   []string // of a String: all that it may be; empty for any text
-	Min     int64    // of an Integer: the least that it may be; Min and Max of 0 allow any
-	Max     int64    // of an Integer: the most that it may be
-	Doc     string   // one line for people: what it sets, and what its values mean
+	Name    string   // a-z, 0-9 and _, starting with a letter; must not be in Reserved
+	Type    Type     // determines how the value is parsed
+	Default string   // value to use if the option is not set, in text form
+	OneOf   []string // String only: the allowed values; empty allows any string
+	Min     int64    // Integer only: the minimum; there are no bounds if Min and Max are both 0
+	Max     int64    // Integer only: the maximum
+	Doc     string   // one line that tells the operator what the option controls and what its values mean
 }
 
 // Schema declares all settings of a plugin.
 type Schema []Option
 
-// Reserved are the names in a plugin's block of the configuration that say how
-// the plugin is run. No option has one of them.
+// Reserved lists the keys in a plugin's configuration block that control how the plugin is run. They cannot be used as
+// option names.
 var Reserved = []string{"program", "args", "sha256", "env", "listen"}
 
-// The bounds of a schema.
+// Limits on a schema.
 const (
 	maxOptions = 100
-	maxText    = 1000 // bytes of a default, of a document, or of one of the allowed values
+	maxText    = 1000 // length in bytes of Default, Doc or an element of OneOf
 	maxOneOf   = 100
 )
 
-// Check says what is wrong with the schema itself. Errors: errs.Invalid.
+// Check validates the schema itself. Errors: errs.Invalid.
 func (s Schema) Check() error {
 	if len(s) > maxOptions {
 		return errs.New(errs.Invalid, "", "A plugin has at most %d options; this one declares %d.", maxOptions, len(s))
@@ -56,7 +56,7 @@ func (s Schema) Check() error {
 	return nil
 }
 
-// unsound says what is wrong with a declaration but for its default.
+// unsound describes what is wrong with a declaration, apart from its default. It returns "" for a valid one.
 func (o Option) unsound() string {
 	switch {
 	case !isName(o.Name):
@@ -91,7 +91,7 @@ func isName(s string) bool {
 	return strings.Trim(s, "abcdefghijklmnopqrstuvwxyz0123456789_") == ""
 }
 
-// Option finds an option by its name.
+// Option returns the option with the given name.
 func (s Schema) Option(name string) (o Option, ok bool) {
 	i := slices.IndexFunc(s, func(o Option) bool { return o.Name == name })
 	if i < 0 {
@@ -100,7 +100,7 @@ func (s Schema) Option(name string) (o Option, ok bool) {
 	return s[i], true
 }
 
-// Names gives the names of all options, in their order.
+// Names returns the option names in declaration order.
 func (s Schema) Names() []string {
 	names := make([]string, len(s))
 	for i, o := range s {
@@ -109,7 +109,7 @@ func (s Schema) Names() []string {
 	return names
 }
 
-// Unknown is the error of a setting that the schema does not have.
+// Unknown returns the error for a setting that the schema does not declare.
 func (s Schema) Unknown(name string) error {
 	have := "it has none"
 	if len(s) > 0 {
@@ -118,8 +118,8 @@ func (s Schema) Unknown(name string) error {
 	return errs.New(errs.Invalid, "", "The plugin has no option %q; %s.", name, have)
 }
 
-// Check says what is wrong with the text of a value. Errors: errs.Invalid, which
-// names the option, the value and what is allowed.
+// Check validates a value in text form. Errors: errs.Invalid, with a message that names the option, the value and the
+// allowed values.
 func (o Option) Check(text string) error {
 	_, err := o.parse(text)
 	return err
@@ -136,7 +136,7 @@ func (o Option) parse(text string) (any, error) {
 	return value, nil
 }
 
-// Allowed says what the option takes, as the end of a sentence: "true or false".
+// Allowed describes the allowed values in a phrase that can end a sentence, such as "true or false".
 func (o Option) Allowed() string {
 	switch {
 	case len(o.OneOf) > 0:
@@ -147,10 +147,8 @@ func (o Option) Allowed() string {
 	return allowed[o.Type]
 }
 
-// Parse gives the value of every option: that of the text which stands in
-// settings by the option's name, or else its default. Errors: errs.Invalid for
-// a setting that is unknown or that its option does not take; the schema must
-// be sound.
+// Parse returns the value of every option, using the default for options that are missing from settings. The schema
+// must pass Check. Errors: errs.Invalid for an unknown setting or an invalid value.
 func (s Schema) Parse(settings map[string]string) (Values, error) {
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if _, ok := s.Option(name); !ok {
@@ -172,7 +170,7 @@ func (s Schema) Parse(settings map[string]string) (Values, error) {
 	return values, nil
 }
 
-// join writes a list as people do: "a, b and c".
+// join formats a list as in prose: "a, b and c".
 func join(list []string, last string) string {
 	if len(list) < 2 {
 		return strings.Join(list, "")

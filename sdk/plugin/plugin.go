@@ -1,5 +1,4 @@
-// Package plugin is what every plugin of a station has in common, whatever
-// its kind: who it is, how it is configured, and how it feels.
+// Package plugin defines what all kinds of plugins have in common: identity, configuration, health and metrics.
 package plugin
 
 import (
@@ -8,66 +7,64 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Kind is what a plugin is for.
+// Kind is the role of a plugin.
 type Kind string
 
-// The kinds of plugin.
+// Plugin kinds.
 const (
 	Storage   Kind = "storage"
 	Transport Kind = "transport"
 	Cluster   Kind = "cluster"
 )
 
-// Info says who a plugin is.
+// Info describes a plugin.
 type Info struct {
-	Name    string // as in the configuration: "tsv", "http"; a data folder belongs to the storage of one name
+	Name    string // name in the configuration, such as "tsv" or "http"; a data folder is tied to one storage name
 	Kind    Kind
 	Version string
-	Options Schema // what the plugin lets its operator set; nil for nothing
+	Options Schema // settings that the operator can change; nil if there are none
 }
 
-// Config is what the kernel tells a plugin before anything else.
+// Config is the configuration that the kernel passes to a plugin at startup.
 type Config struct {
 	Station id.Station        // the station that the plugin serves
-	DataDir string            // an absolute path; only a storage plugin gets one
-	Boot    uint64            // the boot of the station's storage; 0 for storage itself
-	Options map[string]string // the plugin's own settings by name, as text that its Schema reads; one that is not given has its default
-	Proxies []string          // trusted proxies on other machines, in CIDR notation; only a transport plugin gets them
+	DataDir string            // absolute path of the plugin's data folder; empty for a transport
+	Boot    uint64            // boot number of the station's storage; 0 for the storage plugin itself
+	Options map[string]string // the plugin's settings by name, as input for Schema.Parse; missing ones take their defaults
+	Proxies []string          // trusted proxies on other machines, in CIDR notation; set only for a transport
 }
 
-// Health is how a plugin feels. Asking touches no disk.
+// Health is the result of a plugin's health check, which never accesses the disk.
 type Health struct {
 	OK      bool
-	Problem string // one sentence where OK is false
+	Problem string // one sentence that describes the problem if OK is false
 }
 
-// Plugin is the part of every plugin's contract that does not depend on its
-// kind. All methods are safe for concurrent use.
+// Plugin is the interface that all kinds of plugins implement. All methods must be safe for concurrent use.
 type Plugin interface {
-	// Info says who the plugin is and what can be set. It is valid before
-	// Configure, always the same, and its Options pass Schema.Check.
+	// Info describes the plugin and its options. It may be called before Configure and must always return the same
+	// value. The options must pass Schema.Check.
 	Info() Info
 
-	// Configure prepares the plugin to serve. The kernel calls it once, first.
-	// A data folder that is locked by another process, unreadable, or of
-	// another station is errs.Unavailable or errs.Invalid with the path in the text;
-	// one that is locked has the code "folder_in_use", by which people are told what to do.
-	// Settings are read with Schema.Parse: an option that the plugin does not know,
-	// or whose value it does not take, is errs.Invalid with the option, its value
-	// and what is allowed in the text, and nothing has been made or changed.
+	// Configure prepares the plugin to serve. The kernel calls it once, at startup.
+	//
+	// If the data folder is locked by another process, is unreadable or belongs to another station, Configure returns
+	// errs.Unavailable or errs.Invalid with the path in the message. For a locked folder the code must be
+	// "folder_in_use", so that the station can tell the operator what to do.
+	//
+	// Use Schema.Parse to read the settings. For an unknown option or an invalid value, Configure returns errs.Invalid
+	// without creating or changing anything. The message names the option, its value and the allowed values.
 	Configure(ctx context.Context, c Config) error
 
-	// Health says how the plugin feels. It answers within milliseconds,
-	// touches no disk and takes no lock that a disk may hold: the kernel ends a
-	// plugin that does not answer.
+	// Health reports whether the plugin is healthy. It must return within milliseconds, and must not access the disk or
+	// take a lock that is held during disk I/O. The kernel kills a plugin that does not respond.
 	Health(ctx context.Context) Health
 
 	// Metrics returns the plugin's metrics, or nil if it has none. It must be as fast as Health.
 	// The result must pass CheckMetrics and list the same metrics each time, and counters must never decrease.
 	Metrics(ctx context.Context) []Metric
 
-	// Close ends the plugin in an orderly way and releases what it holds. The
-	// kernel may kill the process instead at any time; nothing acknowledged may
-	// depend on Close.
+	// Close shuts the plugin down and releases its resources. The kernel may kill the process at any time instead, so
+	// the durability of acknowledged work must not depend on Close.
 	Close(ctx context.Context) error
 }

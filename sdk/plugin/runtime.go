@@ -2,16 +2,15 @@ package plugin
 
 import "runtime/metrics"
 
-// Runtime is what Go tells of its process. The kernel learns it of each plugin
-// that sdk.Serve runs; no author has to report it.
+// Runtime holds Go runtime statistics. sdk.Serve reports them to the kernel, so plugin authors do not have to.
 type Runtime struct {
 	Goroutines  uint64
-	Heap        uint64 // bytes of objects, garbage that was not found yet included
-	Memory      uint64 // bytes that Go has of the system
-	Collections uint64 // rounds of the garbage collector
+	Heap        uint64 // bytes in heap objects, including garbage that has not been collected yet
+	Memory      uint64 // bytes obtained from the operating system and not yet released
+	Collections uint64 // completed garbage collection cycles
 }
 
-// ReadRuntime reads it of this process, in some microseconds.
+// ReadRuntime returns the statistics of the current process. It takes a few microseconds.
 func ReadRuntime() Runtime {
 	samples := []metrics.Sample{
 		{Name: "/sched/goroutines:goroutines"}, {Name: "/memory/classes/heap/objects:bytes"},

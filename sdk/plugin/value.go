@@ -9,17 +9,16 @@ import (
 	"unicode/utf8"
 )
 
-// Type is how the text of an option's value is read.
+// Type determines how the value of an option is parsed.
 type Type string
 
-// The types of options. A value travels as text, which is the same wherever it
-// was written: in a file, a variable or a flag.
+// Option types. Values are passed as text, which has the same syntax in a file, an environment variable and a flag.
 const (
-	String   Type = "string"   // any UTF-8, or one of OneOf
+	String   Type = "string"   // any UTF-8 string, or one of Option.OneOf
 	Bool     Type = "bool"     // true or false
-	Integer  Type = "integer"  // decimal, of 64 bits
-	Duration Type = "duration" // 0 or more, as time.ParseDuration takes it, or a whole number of days such as 30d; what 0 means is the option's affair
-	List     Type = "list"     // of strings, as a JSON array
+	Integer  Type = "integer"  // 64-bit decimal integer
+	Duration Type = "duration" // as for time.ParseDuration, or whole days such as 30d; not negative; the option defines what 0 means
+	List     Type = "list"     // JSON array of strings
 )
 
 var allowed = map[Type]string{
@@ -30,10 +29,10 @@ var allowed = map[Type]string{
 	List:     `a list of texts such as ["a", "b"]`,
 }
 
-// maxDays is the longest time that a time.Duration holds, in days.
+// maxDays is the largest number of days that fits in a time.Duration.
 const maxDays = 106_751
 
-// read gives what parses a value of the type; nil for a type that is none.
+// read returns the parser for the type, or nil if the type is unknown.
 func (t Type) read() func(text string) (value any, ok bool) {
 	switch t {
 	case String:
@@ -63,7 +62,7 @@ func readDuration(text string) (any, bool) {
 }
 
 func readList(text string) (any, bool) {
-	list := []*string{} // null is no string
+	list := []*string{} // pointers, to detect null elements
 	if !utf8.ValidString(text) || json.Unmarshal([]byte(text), &list) != nil || list == nil {
 		return nil, false
 	}
@@ -77,36 +76,35 @@ func readList(text string) (any, bool) {
 	return out, true
 }
 
-// ListText is the text of a list's value.
+// ListText returns the text form of a List value.
 func ListText(list []string) string {
 	if list == nil {
 		list = []string{}
 	}
 	text, err := json.Marshal(list)
 	if err != nil {
-		panic(err) // there is no list of strings that it does not write
+		panic(err) // a []string always marshals
 	}
 	return string(text)
 }
 
-// Values are the parsed values of a schema's options by name. Its methods panic
-// for a name that the schema does not declare with that type: the plugin asks
-// for what it has not declared.
+// Values holds the parsed option values by name. Its methods panic if the schema does not declare the option with the
+// requested type, which is a bug in the plugin.
 type Values map[string]any
 
-// String gives the value of a String.
+// String returns the value of a String option.
 func (v Values) String(name string) string { return value[string](v, name) }
 
-// Bool gives the value of a Bool.
+// Bool returns the value of a Bool option.
 func (v Values) Bool(name string) bool { return value[bool](v, name) }
 
-// Integer gives the value of an Integer.
+// Integer returns the value of an Integer option.
 func (v Values) Integer(name string) int64 { return value[int64](v, name) }
 
-// Duration gives the value of a Duration.
+// Duration returns the value of a Duration option.
 func (v Values) Duration(name string) time.Duration { return value[time.Duration](v, name) }
 
-// List gives the value of a List.
+// List returns the value of a List option.
 func (v Values) List(name string) []string { return value[[]string](v, name) }
 
 func value[T any](v Values, name string) T {
