@@ -6,23 +6,22 @@ import (
 	"net/http"
 )
 
-// Answer is an answer of the station as a whole.
+// Answer is a fully buffered response from the station.
 type Answer struct {
 	Status int
 	Header http.Header
 	Body   []byte
 }
 
-// Ask asks the station and collects its answer, for protocols that send answers whole. Of an
-// answer that breaks off, or whose body has more than limit bytes, nothing is left: the status
-// is 502 then, and the body says why.
+// Ask sends r to the station and buffers the response, for protocols that cannot stream. If the response is aborted or
+// its body exceeds limit bytes, Ask discards it and returns status 502 with the reason in the body.
 func Ask(station http.Handler, r *http.Request, limit int) (a Answer) {
 	w := &collector{limit: limit, answer: Answer{Header: http.Header{}}}
 	defer func() {
 		switch p := recover(); {
 		case w.full:
 			a = failed("The answer has more than %d bytes, which is too much for this transport.", limit)
-		case p == http.ErrAbortHandler: //nolint:errorlint // the value itself
+		case p == http.ErrAbortHandler: //nolint:errorlint // the panic value is never wrapped
 			a = failed("The station broke off its answer.")
 		case p != nil:
 			panic(p)
@@ -38,7 +37,7 @@ func failed(format string, args ...any) Answer {
 	return Answer{Status: http.StatusBadGateway, Header: header, Body: fmt.Appendf(nil, format, args...)}
 }
 
-// collector is an http.ResponseWriter that keeps what is written.
+// collector is an http.ResponseWriter that buffers the response.
 type collector struct {
 	answer Answer
 	limit  int
@@ -48,7 +47,7 @@ type collector struct {
 func (c *collector) Header() http.Header { return c.answer.Header }
 
 func (c *collector) WriteHeader(status int) {
-	if status >= 200 { // others go before the answer
+	if status >= 200 { // ignore informational responses
 		c.answer.Status = cmp.Or(c.answer.Status, status)
 	}
 }

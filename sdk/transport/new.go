@@ -9,14 +9,14 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Serve is the method of a Transport as a function.
+// Serve is a function with the signature of Transport.Serve.
 type Serve func(ctx context.Context, ln net.Listener, station http.Handler) error
 
-// New makes a transport of a function that takes the options declared in info and gives what
-// serves. Info's Kind is filled in. Errors of both functions are shown to the station's operator,
-// whole: say what is wrong and what to do.
+// New builds a Transport from configure, which receives the options declared in info and returns the function that
+// serves clients. New sets info.Kind. The operator sees the full text of errors from both functions, so they should say
+// what is wrong and how to fix it.
 //
-// A transport that has metrics to report, or that can be unwell and go on, implements Transport itself.
+// To report metrics, or to report a health problem while still serving, implement Transport directly.
 func New(info plugin.Info, configure func(options plugin.Values) (Serve, error)) Transport {
 	info.Kind = plugin.Transport
 	return &simple{info: info, configure: configure}
@@ -46,7 +46,7 @@ func (s *simple) Serve(ctx context.Context, ln net.Listener, station http.Handle
 	return shown(errs.Unavailable, s.serve(ctx, ln, station))
 }
 
-// shown makes the text of an error one that the operator sees: that of an *errs.Error is.
+// shown converts an internal error to kind k, so that the operator sees its text. Other errors are returned unchanged.
 func shown(k errs.Kind, err error) error {
 	if err == nil || errs.KindOf(err) != errs.Internal {
 		return err

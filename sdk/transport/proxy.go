@@ -5,9 +5,9 @@ import (
 	"strings"
 )
 
-// ProxyMark gives a header, whatever its value, by which a proxy shows that it passed a
-// request on; no name where there is none. What a proxy passes on may be anybody's. HTTP/1.0
-// counts as Via: older versions of nginx speak it by default, and clients no longer do.
+// ProxyMark returns a header whose presence shows that a proxy forwarded r, or an empty name if there is none. A
+// forwarded request may come from any client. HTTP/1.0 is reported as a Via header, because older versions of nginx use
+// it by default and clients no longer do.
 func ProxyMark(r *http.Request) (name, value string) {
 	for header, values := range r.Header {
 		added := header == "Forwarded" || header == "Via" || header == "X-Real-Ip" || strings.HasPrefix(header, "X-Forwarded")

@@ -1,6 +1,6 @@
-// Package transport is the contract between the kernel and a transport
-// plugin, which brings requests from the outside world to the station. New makes a
-// transport of a function; package transporttest checks whether one keeps the contract.
+// Package transport defines the contract between the kernel and a transport plugin, which delivers client requests to
+// the station. New builds a transport from a function, and package transporttest checks that a transport follows the
+// contract.
 package transport
 
 import (
@@ -12,39 +12,36 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// DrainTime is how long calls in flight may take to finish once the station
-// has been told to stop. The kernel ends a transport that takes longer.
+// DrainTime is how long in-flight calls may take to finish after the station is told to stop. The kernel kills a
+// transport that takes longer.
 const DrainTime = 10 * time.Second
 
-// Transport is what a transport plugin implements, by itself or with New.
+// Transport is the interface that a transport plugin implements, either directly or through New.
 type Transport interface {
 	plugin.Plugin
 
-	// Serve answers clients with what station says. The kernel calls it once, after Configure.
-	// When ctx ends, Serve takes no new request, lets those in flight finish for at most
-	// DrainTime, and returns nil. An error means that the transport cannot go on: the kernel
-	// starts a new one.
+	// Serve passes client requests to station and sends back the responses. The kernel calls it once, after Configure.
+	// When ctx is done, Serve stops accepting requests, waits up to DrainTime for those in flight, and returns nil. An
+	// error means that the transport cannot continue, and the kernel restarts it.
 	//
-	// Clients connect to ln, which is nil if the configuration has no listen. The kernel keeps
-	// the socket open while it starts a dead transport again, and clients wait in its queue.
-	// Serve may close ln, but must not remove the file of a unix socket.
+	// Clients connect to ln, which is nil if the configuration has no listen setting. The kernel keeps the socket open
+	// while it restarts a transport, so clients wait in the listen backlog. Serve may close ln, but must not remove the
+	// file of a Unix socket.
 	//
-	// station answers an http.Request from any source, and many at once. If the protocol has no
-	// host names, the host is localhost, as in http://localhost/objects/counter. The
-	// configuration decides what the clients of a transport may do, not the transport.
+	// The station handler accepts an http.Request from any source and is safe for concurrent use. If the protocol has
+	// no host names, use localhost, as in http://localhost/objects/counter. The configuration, not the transport,
+	// determines what clients are allowed to do.
 	//
-	// If station can give only part of an answer, it panics with http.ErrAbortHandler, as
-	// handlers of net/http do. The client must then see a failure, not a short answer. Ask does
-	// this for protocols that send answers whole.
+	// If station cannot complete a response, it panics with http.ErrAbortHandler, as net/http handlers do. The client
+	// must then see a failure rather than a truncated response. Ask handles this for protocols that cannot stream.
 	//
-	// A path may have secrets, such as the token of a link. With the answer, the Pattern of the
-	// request is the path without them, for logs. It is empty if the path has none.
+	// A path may contain secrets, such as the token in a link. Once station responds, the request's Pattern field holds
+	// the redacted path for use in logs. It is empty if the path has no secrets.
 	//
-	// The context of a request ends when its client goes away, and at the latest when DrainTime
-	// is over. station then gives up soon.
+	// The context of a request must be canceled when the client disconnects, and at the latest when DrainTime has
+	// passed. The handler returns soon afterward.
 	//
-	// station limits how long a slow client may take, with the deadlines of an
-	// http.ResponseController. If the transport's http.ResponseWriter has none, the transport
-	// limits it.
+	// The handler times out slow clients by setting deadlines through http.ResponseController. If the transport's
+	// http.ResponseWriter does not support deadlines, the transport must enforce its own timeouts.
 	Serve(ctx context.Context, ln net.Listener, station http.Handler) error
 }
