@@ -1,7 +1,7 @@
-// Package cluster is the contract between the kernel and a cluster plugin: a small store on
-// which all stations of a cluster agree. What its keys mean is the kernel's alone.
+// Package cluster defines the contract between the kernel and a cluster plugin, which provides a small consensus store
+// shared by all stations in a cluster. The keys are opaque to the plugin.
 //
-// Package clustertest checks whether a plugin keeps the contract.
+// Package clustertest checks that a plugin follows the contract.
 package cluster
 
 import (
@@ -13,60 +13,59 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Cluster is what a cluster plugin implements. Its Config names a folder of its own.
+// Cluster is the interface that a cluster plugin implements. The plugin gets its own folder in plugin.Config.DataDir.
 type Cluster interface {
 	plugin.Plugin
 	Store
 }
 
-// Store is a map of keys to JSON values on which all stations agree. Its methods are
-// linearizable (https://jepsen.io/consistency/models/linearizable) but for Watch, which may
-// tell a station late what has changed.
+// Store is a map from keys to JSON values on which all stations agree. Its methods are linearizable
+// (https://jepsen.io/consistency/models/linearizable), except that Watch may report changes late.
 type Store interface {
-	// Change puts all values of c, or none if one of its conditions does not hold. Whoever
-	// does not learn the outcome may ask again with the same ID: a change is applied once.
-	// Errors, after which c may still be applied: errs.Unavailable while nobody can decide, with
-	// the code NotLeader if another station may.
+	// Change atomically writes all values in c if all of its conditions hold. A change is applied at most once, so a
+	// caller that did not learn the outcome can retry with the same ID.
+	//
+	// Errors: errs.Unavailable while the cluster cannot reach a decision, with the code NotLeader if another station
+	// may be able to. The change may still be applied after an error.
 	Change(ctx context.Context, c Change) (Changed, error)
 
-	// Watch waits until the store has a later revision than after, and gives each key that has
-	// changed since, with its newest value. Its error is that of ctx.
+	// Watch waits until the store's revision is greater than after, and returns the latest value of every key that has
+	// changed since. It fails only with the error of ctx.
 	Watch(ctx context.Context, after uint64) (News, error)
 }
 
-// NotLeader is the code of a Change that only the station which leads can decide.
+// NotLeader is the error code for a Change that must be sent to the leader.
 const NotLeader = "not_leader"
 
 // Change is one transaction.
 type Change struct {
 	ID  string                     `json:"id"`           // unique; 1 to 64 bytes
-	If  map[string]uint64          `json:"if,omitempty"` // revisions that keys must have; 0 for a key that was never put
-	Put map[string]json.RawMessage `json:"put"`          // null deletes a key, which keeps a revision
+	If  map[string]uint64          `json:"if,omitempty"` // revision that each key must have; 0 if the key was never written
+	Put map[string]json.RawMessage `json:"put"`          // null deletes a key, but the key keeps a revision
 }
 
 // Changed is the outcome of a Change.
 type Changed struct {
 	Applied  bool   `json:"applied"`
-	Revision uint64 `json:"revision"` // of the store, since which this is so
+	Revision uint64 `json:"revision"` // store revision at which the change was decided
 }
 
-// News are keys that have changed.
+// News is a set of changed keys.
 type News struct {
-	Revision uint64          `json:"revision"` // of the store
+	Revision uint64          `json:"revision"` // current revision of the store
 	Items    map[string]Item `json:"items"`
 }
 
 // Item is the value of a key.
 type Item struct {
-	Revision uint64          `json:"revision"` // of the change that put it
-	Value    json.RawMessage `json:"value"`    // null for a key that was deleted
+	Revision uint64          `json:"revision"` // revision of the change that wrote the value
+	Value    json.RawMessage `json:"value"`    // null if the key was deleted
 }
 
-// Voters is what a Cluster implements too if the stations decide by votes, as raft does. The
-// kernel connects them with each other. A plugin that asks a service such as etcd needs none of it.
+// Voters is an optional interface for a Cluster whose stations vote among themselves, as in Raft. The kernel provides
+// the connections between them. A plugin that relies on an external service such as etcd does not need it.
 type Voters interface {
-	// Open starts Raft. The kernel calls it once, after Configure. Before Open,
-	// Change gives errs.Unavailable.
+	// Open starts Raft. The kernel calls it once, after Configure. Before Open, Change returns errs.Unavailable.
 	Open(ctx context.Context, o Open) error
 
 	// Status reports the state of Raft. It returns within milliseconds.
@@ -76,17 +75,17 @@ type Voters interface {
 	SetMember(ctx context.Context, s Member) error
 }
 
-// Open says as whom a station takes part.
+// Open holds the parameters with which a station joins the consensus group.
 type Open struct {
-	ID      string // that no station has had with another folder: who lost its folder must not vote twice
-	Found   bool   // this station is the first; otherwise an empty folder waits until the leader adds it
-	Recover bool   // this station goes on alone with what its folder has: the others are lost
+	ID      string // voter ID; never reused with another folder, so that a station that lost its folder cannot vote twice
+	Found   bool   // bootstraps a new cluster; otherwise a station with an empty folder waits for the leader to add it
+	Recover bool   // continues alone from the data in the folder, because the other stations are lost
 	Network Network
 }
 
-// Network connects the plugins of the stations. Stations are called by their Open.ID.
+// Network connects the cluster plugins of different stations. Stations are addressed by their Open.ID.
 type Network interface {
-	net.Listener // of connections from others
+	net.Listener // accepts connections from other stations
 	Dial(ctx context.Context, to string) (net.Conn, error)
 }
 
@@ -94,7 +93,7 @@ type Network interface {
 type Status struct {
 	Leader  string          `json:"leader"`  // empty if there is none
 	Leads   bool            `json:"leads"`   // this station is the leader
-	Follows bool            `json:"follows"` // it leads, or has heard the leader within the last second and has caught up
+	Follows bool            `json:"follows"` // this station is the leader, or has heard from it in the last second and has caught up
 	Members map[string]bool `json:"members"` // by voter ID; true for voters
 	Stored  Stored          `json:"stored"`  // what this station has on disk
 }
@@ -102,12 +101,12 @@ type Status struct {
 // Stored identifies the end of a station's Raft log on disk. It only goes back if the disk loses writes or an operator
 // restores an older folder, which lets the peers detect that.
 type Stored struct {
-	Term      uint64 `json:"term"`       // of the newest election in which it may have voted
-	EntryTerm uint64 `json:"entry_term"` // of the last entry
-	Entry     uint64 `json:"entry"`      // its number
+	Term      uint64 `json:"term"`       // latest election term in which the station may have voted
+	EntryTerm uint64 `json:"entry_term"` // term of the last log entry
+	Entry     uint64 `json:"entry"`      // index of the last log entry
 }
 
-// Lacks reports whether some of what before had is missing.
+// Lacks reports whether s is behind before, which means that stored data was lost.
 func (s Stored) Lacks(before Stored) bool {
 	return s.Term < before.Term || cmp.Or(cmp.Compare(s.EntryTerm, before.EntryTerm), cmp.Compare(s.Entry, before.Entry)) < 0
 }
@@ -116,5 +115,5 @@ func (s Stored) Lacks(before Stored) bool {
 type Member struct {
 	ID     string
 	Votes  bool
-	Remove bool // it takes part no longer
+	Remove bool // removes the station from the group
 }

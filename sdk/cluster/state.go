@@ -9,16 +9,16 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// remembered is how many outcomes a State keeps for those who ask again.
+// remembered is the number of outcomes that a State keeps to deduplicate retries.
 const remembered = 10_000
 
-// State is what a Store holds, for plugins that keep it themselves: stations that apply the
-// same changes in the same order have the same State. It is safe for concurrent use.
+// State is the state machine of a Store, for plugins that hold the data themselves. Stations that apply the same
+// changes in the same order reach the same State. It is safe for concurrent use.
 type State struct {
 	mu       sync.Mutex
-	news     News // since the beginning
+	news     News // all keys
 	outcomes []outcome
-	byID     map[string]Changed // of outcomes
+	byID     map[string]Changed // index of outcomes
 	changed  chan struct{}      // closed by the next change
 }
 
@@ -27,18 +27,18 @@ type outcome struct {
 	Changed
 }
 
-// saved is a State as JSON.
+// saved is the JSON form of a State.
 type saved struct {
 	News
 	Outcomes []outcome `json:"outcomes"` // oldest first
 }
 
-// NewState gives an empty State.
+// NewState returns an empty State.
 func NewState() *State {
 	return &State{news: News{Items: map[string]Item{}}, byID: map[string]Changed{}, changed: make(chan struct{})}
 }
 
-// Encode gives c as State.Apply takes it. Errors: errs.Invalid.
+// Encode serializes c for State.Apply. Errors: errs.Invalid.
 func (c Change) Encode() ([]byte, error) {
 	if len(c.ID) < 1 || len(c.ID) > 64 {
 		return nil, errs.New(errs.Invalid, "", "The id of a change has %d bytes; it needs 1 to 64.", len(c.ID))
@@ -50,7 +50,7 @@ func (c Change) Encode() ([]byte, error) {
 	return data, nil
 }
 
-// Apply decides a change that Encode gave. One that was decided before gets the same outcome again.
+// Apply applies a change that Change.Encode serialized. A repeated change returns its original outcome.
 func (s *State) Apply(change []byte) (Changed, error) {
 	var c Change
 	if err := json.Unmarshal(change, &c); err != nil {
@@ -97,7 +97,7 @@ func (s *State) wake() {
 	s.changed = make(chan struct{})
 }
 
-// Since gives what has changed after a revision, and a channel that the next change closes.
+// Since returns the keys that changed after the given revision, and a channel that is closed on the next change.
 func (s *State) Since(after uint64) (News, <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,7 +112,7 @@ func (s *State) Since(after uint64) (News, <-chan struct{}) {
 	return news, s.changed
 }
 
-// MarshalJSON implements json.Marshaler. Changes wait only while the maps are copied.
+// MarshalJSON implements json.Marshaler. It blocks changes only while it copies the data.
 func (s *State) MarshalJSON() ([]byte, error) {
 	s.mu.Lock()
 	all := saved{News: News{Revision: s.news.Revision, Items: maps.Clone(s.news.Items)}, Outcomes: slices.Clone(s.outcomes)}
@@ -120,7 +120,7 @@ func (s *State) MarshalJSON() ([]byte, error) {
 	return json.Marshal(all)
 }
 
-// UnmarshalJSON implements json.Unmarshaler: s becomes what MarshalJSON gave.
+// UnmarshalJSON implements json.Unmarshaler. It replaces the contents of s with the output of MarshalJSON.
 func (s *State) UnmarshalJSON(data []byte) error {
 	all := saved{News: News{Items: map[string]Item{}}}
 	if err := json.Unmarshal(data, &all); err != nil {
