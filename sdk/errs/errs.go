@@ -1,9 +1,8 @@
-// Package errs is the one error type of a station and of its plugins.
+// Package errs defines the error type that a station and its plugins share.
 //
-// An error has a Kind, which survives every process boundary and decides the
-// HTTP status and the gRPC code; a Message of one sentence, written for the
-// person who made the call; and, for the station's log alone, the operation
-// and the cause. The package never formats a Go stack and never sends a cause.
+// An error's Kind is preserved across process boundaries and determines the HTTP status and the gRPC code. Its Message
+// is one sentence addressed to the caller. The operation and the cause appear only in the station's log. The package
+// never formats a Go stack trace and never sends a cause to a client.
 package errs
 
 import (
@@ -14,95 +13,93 @@ import (
 	"google.golang.org/grpc/codes"
 )
 
-// Kind says what class of thing went wrong. Kinds are append-only: their
-// numbers travel between processes of different versions.
+// Kind classifies an error. New kinds must be appended, because processes of different versions exchange the numeric
+// values.
 type Kind uint8
 
 const (
-	// Internal is a fault of the station itself, and the kind of any error that has none.
+	// Internal means a fault in the station itself. It is also the kind of any error that is not an *Error.
 	Internal Kind = iota
-	// Invalid is malformed input: JSON, a parameter, an id.
+	// Invalid means malformed input, such as JSON, a parameter or an ID.
 	Invalid
-	// Forbidden is a foreign Origin, an unknown Host or a missing right.
+	// Forbidden means a cross-site Origin, an unknown Host or a missing permission.
 	Forbidden
-	// NotFound is an unknown object, version, file or station.
+	// NotFound means that an object, version, file or station does not exist.
 	NotFound
-	// MethodNotAllowed is an object without a function of that name; Allow lists those it has.
+	// MethodNotAllowed means that the object has no function for the method. Error.Allow lists the supported methods.
 	MethodNotAllowed
-	// BodyTimeout is a request body that came too slowly.
+	// BodyTimeout means that the request body arrived too slowly.
 	BodyTimeout
-	// Conflict is an edit based on an old version, or an ambiguous id.
+	// Conflict means that an edit is based on an outdated version, or that an ID is ambiguous.
 	Conflict
-	// Precondition is an If-Match that does not match.
+	// Precondition means that an If-Match condition failed.
 	Precondition
-	// TooLarge is a body, value or message over its limit.
+	// TooLarge means that a body, value or message exceeds its size limit.
 	TooLarge
-	// Unsupported is a content type that is not understood.
+	// Unsupported means that the content type is not supported.
 	Unsupported
-	// Range is a byte range outside a file.
+	// Range means that a byte range is outside the file.
 	Range
-	// Source is source text that does not compile or load.
+	// Source means that source code failed to compile or load.
 	Source
-	// Refused is a script's own fail(status, code, message); Status holds its choice.
+	// Refused means that a script called fail(status, code, message). Error.Status holds the status.
 	Refused
-	// Busy is a full queue or a rate limit; RetryAfter says when to come back.
+	// Busy means that a queue is full or a rate limit was reached. Error.RetryAfter says when to retry.
 	Busy
-	// HeadersTooLarge is a request whose headers exceed the limit.
+	// HeadersTooLarge means that the request headers exceed the size limit.
 	HeadersTooLarge
-	// Script is a script that failed: a bug, error(x), or a value that cannot be answered.
+	// Script means that a script failed: it has a bug, called error(x), or returned a value that cannot be sent.
 	Script
-	// Limit is a script that used more steps, memory or output than it may.
+	// Limit means that a script exceeded its step, memory or output limit.
 	Limit
-	// Peer is another station that failed.
+	// Peer means that another station failed.
 	Peer
-	// Unavailable is a part that is known to be down; nothing was done.
+	// Unavailable means that a component is known to be down and nothing was changed.
 	Unavailable
-	// Unknown is a commit that was sent and not acknowledged: not promised, which is not "not done".
+	// Unknown means that a commit was sent but not acknowledged. It may or may not have been stored.
 	Unknown
-	// Timeout is a call that passed its deadline.
+	// Timeout means that a call exceeded its deadline.
 	Timeout
-	// Loop is a call cycle, or a chain deeper than allowed.
+	// Loop means that calls form a cycle or are nested too deeply.
 	Loop
-	// OutOfSequence is a commit whose sequence is not the object's last plus one; it was not stored.
+	// OutOfSequence means that a commit was rejected because its sequence number does not follow the object's last one.
 	OutOfSequence
-	// StaleEpoch is a commit whose position or incarnation is before that of the object; it was not stored.
+	// StaleEpoch means that a commit was rejected because its position or incarnation is older than the object's.
 	StaleEpoch
-	// Corrupt is stored data whose checksum does not match.
+	// Corrupt means that stored data does not match its checksum.
 	Corrupt
 
 	kinds // the number of kinds; keep last
 )
 
-// Error is the error of every contract in the sdk. The zero value is an
-// Internal error without text.
+// Error is the error type of all SDK interfaces. The zero value is an Internal error with the default message.
 type Error struct {
 	Kind    Kind
-	Code    string // snake_case, for programs; empty means the kind's own code
-	Message string // one sentence for the caller; empty means the kind's own text
+	Code    string // machine-readable, in snake_case; empty uses the kind's default
+	Message string // one sentence for the caller; empty uses the kind's default
 
-	Status     int           // HTTP status of 400 to 599, with Refused only
-	Line       int           // line of the script, 0 if none
-	Traceback  string        // of the script, for callers who may see its source
-	Allow      []string      // with MethodNotAllowed
-	RetryAfter time.Duration // with Busy
+	Status     int           // Refused only: HTTP status from 400 to 599
+	Line       int           // line number in the script, or 0
+	Traceback  string        // script traceback, for callers who may see the source
+	Allow      []string      // MethodNotAllowed only: the supported methods
+	RetryAfter time.Duration // Busy only: how long to wait before retrying
 
-	Op  string // where it happened, e.g. "storage.Commit"; logged, not sent to clients
-	Err error  // the cause; logged, never sent
+	Op  string // failed operation, such as "storage.Commit"; logged but not sent to clients
+	Err error  // underlying cause; logged but never sent
 }
 
-// New returns an error of a kind with a code and a message for the caller.
-// An empty code stands for the kind's own.
+// New returns an error of kind k with a formatted message for the caller. An empty code selects the kind's default.
 func New(k Kind, code, format string, args ...any) *Error {
 	return &Error{Kind: k, Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// Wrap returns an error of a kind whose cause is err. The caller sees the
-// message; the log sees the cause too.
+// Wrap returns an error of kind k whose cause is err. The caller sees only the message, while the log also shows the
+// cause.
 func Wrap(k Kind, op string, err error, format string, args ...any) *Error {
 	return &Error{Kind: k, Op: op, Err: err, Message: fmt.Sprintf(format, args...)}
 }
 
-// Error gives the text for logs: operation, message and cause.
+// Error returns the text for logs: the operation, the message and the cause.
 func (e *Error) Error() string {
 	s := e.Text()
 	if e.Op != "" {
@@ -114,10 +111,10 @@ func (e *Error) Error() string {
 	return s
 }
 
-// Unwrap gives the cause.
+// Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Text is the sentence that a caller may see.
+// Text returns the message that is safe to show to the caller.
 func (e *Error) Text() string {
 	if e.Message != "" {
 		return e.Message
@@ -125,7 +122,7 @@ func (e *Error) Text() string {
 	return table[e.Kind.known()].text
 }
 
-// CodeOf is the snake_case code that a caller sees.
+// CodeOf returns e.Code, or the kind's default code if it is empty.
 func (e *Error) CodeOf() string {
 	if e.Code != "" {
 		return e.Code
@@ -133,8 +130,7 @@ func (e *Error) CodeOf() string {
 	return table[e.Kind.known()].code
 }
 
-// HTTPStatus is the status that an HTTP client gets: the script's own choice
-// for Refused, else the kind's.
+// HTTPStatus returns the HTTP status for e. It depends on the kind, except that the script chooses it for Refused.
 func (e *Error) HTTPStatus() int {
 	if e.Kind == Refused && e.Status >= 400 && e.Status <= 599 {
 		return e.Status
@@ -142,10 +138,10 @@ func (e *Error) HTTPStatus() int {
 	return table[e.Kind.known()].http
 }
 
-// GRPCCode is the code with which the error travels between processes.
+// GRPCCode returns the gRPC code that carries e between processes.
 func (e *Error) GRPCCode() codes.Code { return table[e.Kind.known()].grpc }
 
-// KindOf is the kind of the first *Error in err's chain, Internal where there is none.
+// KindOf returns the kind of the first *Error in err's chain, or Internal if there is none.
 func KindOf(err error) Kind {
 	if err == nil {
 		return Internal
@@ -153,11 +149,11 @@ func KindOf(err error) Kind {
 	return From(err).Kind
 }
 
-// Is reports whether err is an error of the kind. A nil error has none.
+// Is reports whether err is of kind k. It returns false for a nil error.
 func Is(err error, k Kind) bool { return err != nil && KindOf(err) == k }
 
-// From gives err as an *Error. One that is none becomes Internal, its text
-// kept as the cause, so that it is logged and not sent. From(nil) is nil.
+// From returns the first *Error in err's chain. Any other error becomes the cause of an Internal error, so that its
+// text is logged but not sent. From(nil) returns nil.
 func From(err error) *Error {
 	if err == nil {
 		return nil
@@ -166,16 +162,16 @@ func From(err error) *Error {
 	switch {
 	case !ok:
 		return &Error{Kind: Internal, Err: err}
-	case e == nil: // its author returned a variable of this type
+	case e == nil: // a typed nil pointer in a non-nil interface
 		return &Error{Kind: Internal, Err: errors.New("a nil *errs.Error was returned as an error")}
 	}
 	return e
 }
 
-// String gives the kind's code.
+// String returns the kind's default code.
 func (k Kind) String() string { return table[k.known()].code }
 
-// known maps a kind of a newer peer to Internal.
+// known maps an unknown kind, sent by a newer peer, to Internal.
 func (k Kind) known() Kind {
 	if k >= kinds {
 		return Internal
