@@ -1,9 +1,7 @@
-// Package id holds the names that every contract shares: objects, stations,
-// log entries and callers. Text becomes one of these types only through Parse
-// functions, so that a value of the type is always safe as a file name.
+// Package id defines the identifiers that all SDK packages share: those of objects, stations, log entries and callers.
+// Always convert text with the Parse functions, which guarantee that the value is safe to use as a file name.
 //
-// A storage meets Object, Station and Entry. Callers and the ids of requests are the
-// kernel's.
+// Storage plugins use Object, Station and Entry. Only the kernel uses Caller and request IDs.
 package id
 
 import (
@@ -15,18 +13,18 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// MaxLength is the most bytes that an object or station id has.
+// MaxLength is the maximum length of an object or station ID in bytes.
 const MaxLength = 128
 
-// Object is the id of an object: [a-z0-9][a-z0-9_.-]{0,127}. It contains no
-// separator and does not begin with a dot.
+// Object is an object ID. It matches [a-z0-9][a-z0-9_.-]{0,127}, so it contains no path separator and does not start
+// with a dot.
 type Object string
 
-// Station is the id of a station, of the same form as Object without dots:
-// [a-z0-9][a-z0-9_-]{0,127}. (A dot separates the parts of an Entry.)
+// Station is a station ID. It matches [a-z0-9][a-z0-9_-]{0,127}. Unlike an Object it cannot contain dots, because they
+// separate the parts of an Entry.
 type Station string
 
-// ParseObject checks an object id; anything malformed is errs.Invalid.
+// ParseObject validates an object ID. Errors: errs.Invalid.
 func ParseObject(s string) (Object, error) {
 	if !valid(s, true) {
 		return "", errs.New(errs.Invalid, "bad_object_id",
@@ -35,7 +33,7 @@ func ParseObject(s string) (Object, error) {
 	return Object(s), nil
 }
 
-// ParseStation checks a station id; anything malformed is errs.Invalid.
+// ParseStation validates a station ID. Errors: errs.Invalid.
 func ParseStation(s string) (Station, error) {
 	if !valid(s, false) {
 		return "", errs.New(errs.Invalid, "bad_station_id",
@@ -44,8 +42,8 @@ func ParseStation(s string) (Station, error) {
 	return Station(s), nil
 }
 
-// ParseAddress splits "object" or "object@station"; the station is empty
-// where none is named. Anything malformed is errs.Invalid.
+// ParseAddress parses "object" or "object@station". In the first form, the returned station is empty. Errors:
+// errs.Invalid.
 func ParseAddress(s string) (Object, Station, error) {
 	name, at, found := strings.Cut(s, "@")
 	o, err := ParseObject(name)
@@ -79,19 +77,18 @@ func clip(s string) string {
 	return s
 }
 
-// Entry names one log entry for ever: the station that wrote it, the boot of that
-// station's storage, and the entry's place, from 1, among those that its objects wrote
-// there.
+// Entry permanently identifies a log entry. It consists of the station that wrote the entry, the boot number of that
+// station's storage, and a sequence number, starting at 1, among the entries written there.
 type Entry struct {
 	Station  Station
 	Boot     uint64
 	Sequence uint64
 }
 
-// String gives "<station>.<boot>.<sequence>".
+// String returns "<station>.<boot>.<sequence>".
 func (e Entry) String() string { return string(e.AppendTo(nil)) }
 
-// AppendTo appends the text form.
+// AppendTo appends the text form of e to b.
 func (e Entry) AppendTo(b []byte) []byte {
 	b = append(b, e.Station...)
 	b = append(b, '.')
@@ -100,7 +97,7 @@ func (e Entry) AppendTo(b []byte) []byte {
 	return strconv.AppendUint(b, e.Sequence, 10)
 }
 
-// ParseEntry reads the text form; anything malformed is errs.Invalid.
+// ParseEntry parses the text form of an Entry. Errors: errs.Invalid.
 func ParseEntry(s string) (Entry, error) {
 	bad := func() (Entry, error) {
 		return Entry{}, errs.New(errs.Invalid, "bad_entry_id", "%q is not a log entry id of the form station.boot.sequence.", clip(s))
@@ -121,14 +118,13 @@ func ParseEntry(s string) (Entry, error) {
 	return Entry{Station: Station(st), Boot: b, Sequence: n}, nil
 }
 
-// Caller is who makes a call, as the station found out. The payload
-// can never change it.
+// Caller is the identity behind a call, as determined by the station. The payload of the call cannot change it.
 type Caller struct {
-	User  string   // empty while the station has no accounts
-	Roles []string // RoleOperator may see source, state and logs
+	User  string   // empty if the station has no accounts
+	Roles []string // RoleOperator grants access to source, state and logs
 }
 
-// RoleOperator is the role of somebody who runs the station.
+// RoleOperator is the role of a person who operates the station.
 const RoleOperator = "operator"
 
 // Has reports whether the caller has the role.
@@ -141,12 +137,10 @@ func (c Caller) Has(role string) bool {
 	return false
 }
 
-// NewRequest gives a request id that no other call has: a UUIDv7, whose order
-// is about that of time.
+// NewRequest returns a unique request ID. It is a UUIDv7, so IDs sort roughly by time.
 func NewRequest() string { return uuid.Must(uuid.NewV7()).String() }
 
-// ValidRequest reports whether s can be a request id: 1 to 128 of A-Z, a-z,
-// 0-9, '.', '_' and '-'.
+// ValidRequest reports whether s is a valid request ID: 1 to 128 characters from A-Z, a-z, 0-9, '.', '_' and '-'.
 func ValidRequest(s string) bool {
 	if len(s) == 0 || len(s) > MaxLength {
 		return false
