@@ -1,9 +1,8 @@
-// Package hlc is the hybrid logical clock of a station (Kulkarni, Demirbas
-// et al., "Logical Physical Clocks", 2014): 48 bits of wall-clock milliseconds
-// and 16 bits of counter, with the station id as the tie-break, so that any two
-// stamps of different changes are ordered the same way everywhere.
+// Package hlc implements a hybrid logical clock (Kulkarni, Demirbas et al., "Logical Physical Clocks", 2014). A time
+// has 48 bits of wall-clock milliseconds and a 16-bit counter. The station ID breaks ties, so all stations order any
+// two changes the same way.
 //
-// A storage keeps stamps and compares them. Only the kernel makes them, with a Clock.
+// Storage plugins store and compare stamps. Only the kernel creates them, using a Clock.
 package hlc
 
 import (
@@ -16,29 +15,29 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Time is the 64-bit part of a stamp: milliseconds since 1970 in the upper 48
-// bits, a counter in the lower 16.
+// Time is the 64-bit part of a Stamp. The upper 48 bits are milliseconds since the Unix epoch, and the lower 16 are a
+// counter.
 type Time uint64
 
-// At gives the first Time of a wall-clock instant, and 0 for one before 1970.
+// At returns the earliest Time in the millisecond of t, or 0 if t is before 1970.
 func At(t time.Time) Time { return Time(max(t.UnixMilli(), 0)) << 16 }
 
-// Milli is the wall-clock part, in milliseconds since 1970.
+// Milli returns the wall-clock part in milliseconds since the Unix epoch.
 func (t Time) Milli() int64 { return int64(t >> 16) }
 
-// Counter is the logical part.
+// Counter returns the logical part.
 func (t Time) Counter() uint16 { return uint16(t) }
 
-// Wall is the wall-clock part as a UTC time.
+// Wall returns the wall-clock part as a time in UTC.
 func (t Time) Wall() time.Time { return time.UnixMilli(t.Milli()).UTC() }
 
-// Stamp orders changes of one key across stations.
+// Stamp orders the changes to a key across stations.
 type Stamp struct {
 	Time    Time
 	Station id.Station
 }
 
-// Compare is -1, 0 or +1: by time, then by station.
+// Compare returns -1, 0 or +1 if s is before, equal to or after o. It compares by time, then by station.
 func (s Stamp) Compare(o Stamp) int {
 	switch {
 	case s.Time < o.Time:
@@ -49,10 +48,10 @@ func (s Stamp) Compare(o Stamp) int {
 	return strings.Compare(string(s.Station), string(o.Station))
 }
 
-// String gives "<milliseconds>.<counter>.<station>".
+// String returns "<milliseconds>.<counter>.<station>".
 func (s Stamp) String() string { return string(s.AppendTo(nil)) }
 
-// AppendTo appends the text form.
+// AppendTo appends the text form of s to b.
 func (s Stamp) AppendTo(b []byte) []byte {
 	b = strconv.AppendInt(b, s.Time.Milli(), 10)
 	b = append(b, '.')
@@ -61,7 +60,7 @@ func (s Stamp) AppendTo(b []byte) []byte {
 	return append(b, s.Station...)
 }
 
-// Parse reads the text form; anything malformed is errs.Invalid.
+// Parse parses the text form of a Stamp. Errors: errs.Invalid.
 func Parse(s string) (Stamp, error) {
 	ms, rest, _ := strings.Cut(s, ".")
 	ct, st, _ := strings.Cut(rest, ".")
@@ -77,24 +76,23 @@ func Parse(s string) (Stamp, error) {
 // MaxAhead is how far a Clock may be ahead of the wall clock.
 const MaxAhead = time.Minute
 
-// Clock hands out times, each later than the one before. Where the wall clock goes back
-// by more than MaxAhead, it was wrong before, and the Clock goes back with it: whoever
-// replaces something takes care that the new stamp is later than the old one. It is safe
-// for concurrent use.
+// Clock generates increasing times. It is safe for concurrent use.
+//
+// If the wall clock jumps back by more than MaxAhead, the Clock assumes that it was wrong before and jumps back too. A
+// caller that overwrites a value must therefore ensure that the new stamp is later than the old one.
 type Clock struct {
 	now  func() time.Time
 	mu   sync.Mutex
 	last Time
 }
 
-// NewClock gives a clock over a wall clock, such as time.Now, which begins
-// after high: the highest time that the station is known to have used.
+// NewClock returns a Clock that reads the wall clock from now, usually time.Now. It starts after high, the highest time
+// that the station is known to have used.
 func NewClock(now func() time.Time, high Time) *Clock {
 	return &Clock{now: now, last: high}
 }
 
-// Next is a time later than the one before, and the wall-clock instant that
-// was read for it (one reading serves both).
+// Next returns the next Time and the wall-clock reading that it is based on.
 func (c *Clock) Next() (Time, time.Time) {
 	wall := c.now()
 	c.mu.Lock()
@@ -102,7 +100,7 @@ func (c *Clock) Next() (Time, time.Time) {
 	if t := At(wall); t > c.last || c.last > At(wall.Add(MaxAhead)) {
 		c.last = t
 	} else {
-		c.last++ // the counter runs over into the milliseconds, which keeps the order
+		c.last++ // a counter overflow carries into the milliseconds, which preserves the order
 	}
 	return c.last, wall
 }
