@@ -1,12 +1,11 @@
-// Package heap has the collector run less often while a process is busy, and gives
-// memory back to the system once it is quiet.
+// Package heap makes the garbage collector run less often while a process is busy, and returns memory to the operating
+// system when the process becomes idle.
 //
-// Go's collector runs when as much was allocated as was alive, or after two minutes.
-// A process that allocated much and then nothing keeps its garbage that long, and
-// most of what it was given by the system for minutes after.
+// Go's collector runs when new allocations equal the live heap, or after two minutes. A process that goes idle after a
+// burst of allocation therefore keeps its garbage for that long, and most of the memory for several minutes more.
 //
-// sdk.Serve does all of this for a plugin. The package is not internal since the kernel,
-// which is no part of the sdk, does it for itself.
+// Plugins do not need to call this package, because sdk.Serve does. It is exported for the kernel, which is outside the
+// SDK.
 package heap
 
 import (
@@ -18,23 +17,22 @@ import (
 )
 
 const (
-	every = 5 * time.Second // between two looks of Tend
-	much  = 16 << 20        // growth in bytes that is worth a collection, and garbage that a busy process may have
+	every = 5 * time.Second // interval between checks in Tend
+	much  = 16 << 20        // in bytes: the heap growth that justifies a collection, and the size of the ballast
 )
 
-// spared is never touched, so that it takes no memory: it is there for the collector
-// to count.
+// spared is a heap ballast. The collector counts it as live, but it is never touched and so uses no physical memory.
 var (
 	spared []byte
 	once   sync.Once
 )
 
-// Spare lets garbage gather to 16 MiB beyond what is alive before the collector runs.
-// Left alone it begins at 4 MiB, which a small process that is busy has many times
-// a second, and each time wakes threads. It comes before Tend. To call it again does nothing.
+// Spare lets an extra 16 MiB of garbage accumulate before the collector runs. By default the collector starts at 4 MiB,
+// which a small, busy process reaches many times per second, waking threads each time. Call Spare before Tend. Further
+// calls do nothing.
 func Spare() { once.Do(func() { spared = make([]byte, much) }) }
 
-// Tend gives memory back whenever it is due, until ctx ends.
+// Tend calls Watch.Check periodically until ctx is done.
 func Tend(ctx context.Context) {
 	var w Watch
 	ticks := time.NewTicker(every)
@@ -49,11 +47,11 @@ func Tend(ctx context.Context) {
 	}
 }
 
-// Watch gives memory back when that is due. It is for one goroutine, and its
-// zero value begins with a process that held nothing.
+// Watch decides when to return memory to the operating system. The zero value assumes an empty heap. A Watch is not
+// safe for concurrent use.
 type Watch struct {
-	base  uint64 // bytes held after the last time, or the least since
-	total uint64 // bytes ever allocated, at the last look
+	base  uint64 // heap size in bytes after the last release, or the minimum since then
+	total uint64 // cumulative bytes allocated at the last check
 }
 
 // Check returns memory to the system if the heap has grown by 16 MiB and by half since the last release, and the process has
@@ -74,8 +72,8 @@ func (w *Watch) due(held, total uint64) bool {
 	return grown >= max(much, w.base/2) && allocated < grown/4
 }
 
-// read gives the bytes that the heap holds of the system, and the bytes that
-// were ever allocated in it.
+// read returns the bytes that the heap holds from the operating system, excluding the ballast, and the cumulative bytes
+// allocated.
 func read() (held, total uint64) {
 	s := [...]metrics.Sample{
 		{Name: "/memory/classes/heap/objects:bytes"},
