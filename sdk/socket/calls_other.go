@@ -7,8 +7,8 @@ import (
 	"syscall"
 )
 
-// Elsewhere the system's calls are not the program's to make. And the race detector
-// learns from package syscall that what is read comes after what was written.
+// Other systems do not support raw system calls. The race detector also needs package syscall, which tells it that a
+// write happens before the corresponding read.
 
 func read(fd uintptr, b []byte) (int, error)  { return retry(syscall.Read, fd, b) }
 func write(fd uintptr, b []byte) (int, error) { return retry(syscall.Write, fd, b) }

@@ -1,14 +1,13 @@
-// Package socket reads and writes connections at less cost than package net, for those
-// that carry many small messages. It will never do anything else with them.
+// Package socket reads and writes connections with less CPU overhead than package net. It is meant for connections that
+// carry many small messages, and has no other purpose.
 //
-// Package net tells Go's scheduler of each system call, in case it waits. For that a
-// thread of the runtime wakes, looks every 20 µs whether the call still lasts, and gives
-// the processor of one that does to another thread. Reads and writes of sockets do not
-// wait, since theirs are non-blocking: the poller does. Where a process sleeps and wakes
-// thousands of times a second, all this costs more than the calls.
+// Package net notifies the Go scheduler of every system call in case it blocks. This wakes a runtime thread, which
+// checks every 20 µs whether the call is still running and, if so, hands its processor to another thread. But the
+// sockets are non-blocking, and only the poller ever waits. In a process that sleeps and wakes thousands of times per
+// second, this bookkeeping costs more than the calls themselves.
 //
-// The connections between a kernel and its plugins use it, and the bundled HTTP transport
-// does. A transport of yours can; all works without it.
+// The connections between the kernel and its plugins use this package, as does the bundled HTTP transport. It is
+// optional for other transports.
 package socket
 
 import (
@@ -20,28 +19,28 @@ import (
 	"syscall"
 )
 
-// Conn is a connection whose Read and Write are cheaper. Deadlines, addresses, errors and
-// the end are the connection's own; what it has beside net.Conn is reached through that.
+// Conn wraps a net.Conn with a cheaper Read and Write. Deadlines, addresses, errors and closing behave as on the
+// wrapped connection. Use the embedded field to reach methods that are not part of net.Conn.
 type Conn struct {
 	net.Conn
-	raw syscall.RawConn // nil where the connection reads and writes itself
+	raw syscall.RawConn // nil if I/O falls back to the wrapped connection
 	in  half
 	out half
 }
 
 var _ net.Conn = (*Conn)(nil)
 
-// maxDirect is how many bytes a write may have that is not announced. Copying more may take
-// long, and Go's collector cannot begin meanwhile.
+// maxDirect is the size of the largest write that bypasses the scheduler. Copying more may take a long time, during
+// which garbage collection cannot start.
 const maxDirect = 64 << 10
 
-// New gives a Conn over a connection. One that is not package net's own, of TCP or a unix
-// stream, reads and writes itself.
+// New wraps c. Unless c is a *net.TCPConn or a stream *net.UnixConn, the Conn falls back to the Read and Write methods
+// of c.
 func New(c net.Conn) *Conn {
 	s := &Conn{Conn: c}
 	switch socket := c.(type) {
 	case *net.TCPConn:
-		s.raw, _ = socket.SyscallConn() // one that has none reads and writes itself, too
+		s.raw, _ = socket.SyscallConn() // on error, raw stays nil and I/O falls back to c
 	case *net.UnixConn:
 		if socket.LocalAddr().Network() == "unix" {
 			s.raw, _ = socket.SyscallConn()
@@ -54,10 +53,10 @@ func New(c net.Conn) *Conn {
 // half is one direction of a connection.
 type half struct {
 	mu   sync.Mutex
-	try  func(fd uintptr) bool // read or write, as one value for all calls
+	try  func(fd uintptr) bool // h.read or h.write, bound once for all calls
 	b    []byte
 	n    int
-	some bool // what is written at once is enough
+	some bool // a partial write is enough
 	err  error
 }
 
@@ -82,8 +81,8 @@ func (c *Conn) Write(b []byte) (int, error) {
 	return n, c.wrap("write", err)
 }
 
-// WriteSome writes as much as the connection takes without waiting, which may be
-// nothing. A connection that writes itself takes all, and may wait.
+// WriteSome writes as much of b as possible without blocking, which may be nothing. If the Conn falls back to the
+// wrapped connection (see New), WriteSome writes all of b and may block.
 func (c *Conn) WriteSome(b []byte) (int, error) {
 	if c.raw == nil {
 		return c.Conn.Write(b)
@@ -92,7 +91,7 @@ func (c *Conn) WriteSome(b []byte) (int, error) {
 	return n, c.wrap("write", err)
 }
 
-// run has the poller call try until that is done.
+// run makes the poller call h.try until it reports completion.
 func (h *half) run(poll func(func(uintptr) bool) error, b []byte, some bool) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -131,7 +130,7 @@ func (h *half) write(fd uintptr) bool {
 	return true
 }
 
-// wrap gives an error as package net has it, whoever found it.
+// wrap converts an error from the poller or the system call to the form that package net returns.
 func (c *Conn) wrap(op string, err error) error {
 	if err == nil {
 		return nil
@@ -140,7 +139,7 @@ func (c *Conn) wrap(op string, err error) error {
 	if e, ok := errors.AsType[*net.OpError](err); ok {
 		wrapped.Err = e.Err
 	}
-	if wrapped.Source != nil { // the system may not know it of a connection that was reset at once
+	if wrapped.Source != nil { // the local address may be unknown if the connection was reset immediately
 		wrapped.Net = wrapped.Source.Network()
 	}
 	return &wrapped
