@@ -1,6 +1,5 @@
-// Package kernelside is for the station's kernel alone; a plugin calls sdk.Serve
-// instead. It has what the kernel needs to start the process of a plugin and to talk to it,
-// and to pass requests on to other stations.
+// Package kernelside provides what the kernel needs to start plugin processes, communicate with them, and forward
+// requests to other stations. Plugins do not use it; they call sdk.Serve.
 package kernelside
 
 import (
@@ -19,24 +18,23 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ProtocolVersion is the version of the contracts. A kernel and a plugin that
-// share none refuse each other at the handshake, and say which they have.
+// ProtocolVersion is the version of the plugin protocol. If the kernel and a plugin have no version in common, the
+// handshake fails and reports their versions.
 const ProtocolVersion = 11
 
-// Handshake tells a plugin that a station started it. It is no secret.
+// Handshake tells a plugin that a station started it. The cookie is not a secret.
 var Handshake = goplugin.HandshakeConfig{
 	ProtocolVersion:  ProtocolVersion,
 	MagicCookieKey:   "STATION_PLUGIN",
 	MagicCookieValue: "1b7a4f0e-5c0d-4a54-9a1f-6f7f3c1de0aa",
 }
 
-// NewLink gives the two ends of the connection over which a kernel and one plugin
-// process exchange what is called all the time: the kernel's for Plugins, and the
-// one that the process gets, see LinkEnv.
+// NewLink creates the link, the connection that carries high-frequency calls between the kernel and one plugin process.
+// Pass the kernel's end to Plugins, and the other end to the process (see LinkEnv).
 func NewLink() (kernel *net.UnixConn, plugin *os.File, err error) { return pluginrpc.NewLink() }
 
-// Plugins are the kernel's sides of all contracts, by protocol version, for a plugin
-// process with the other end of the link. Sockets go into dir, a private folder.
+// Plugins returns the kernel's side of every plugin kind, by protocol version, for the process at the other end of
+// link. Sockets are created in dir, which must be private.
 func Plugins(link *net.UnixConn, dir string) map[int]goplugin.PluginSet {
 	return map[int]goplugin.PluginSet{ProtocolVersion: {
 		storagerpc.PluginName:   &storagerpc.Plugin{Link: link},
@@ -46,62 +44,61 @@ func Plugins(link *net.UnixConn, dir string) map[int]goplugin.PluginSet {
 }
 
 type (
-	// Common is what the clients of all plugins have in common.
+	// Common is the part that all plugin clients share.
 	Common = pluginrpc.Base
-	// StorageClient is what go-plugin gives for a storage.
+	// StorageClient is the client that go-plugin dispenses for a storage plugin.
 	StorageClient = storagerpc.Client
-	// TransportClient is what go-plugin gives for a transport.
+	// TransportClient is the client that go-plugin dispenses for a transport plugin.
 	TransportClient = transportrpc.Client
-	// ClusterClient is what go-plugin gives for a cluster plugin.
+	// ClusterClient is the client that go-plugin dispenses for a cluster plugin.
 	ClusterClient = clusterrpc.Client
 
-	// StorageCalls ask the storage, whichever process that is now.
+	// StorageCalls sends calls to whichever process currently runs the storage plugin.
 	StorageCalls = storagerpc.Calls
-	// ClusterCalls ask the cluster plugin, whichever process that is now.
+	// ClusterCalls sends calls to whichever process currently runs the cluster plugin.
 	ClusterCalls = clusterrpc.Calls
 )
 
-// DialOptions are the gRPC options of a kernel's connection to a plugin.
+// DialOptions returns the gRPC options for the kernel's connection to a plugin.
 func DialOptions() []grpc.DialOption { return pluginrpc.DialOptions() }
 
-// The environment variables with which the kernel names the files that it
-// passes to a plugin.
+// Environment variables that hold the file descriptors that a plugin inherits from the kernel.
 const (
-	// LifelineEnv is the descriptor of a pipe that reaches its end when the kernel is gone.
+	// LifelineEnv identifies a pipe that reaches EOF when the kernel exits.
 	LifelineEnv = "STATION_LIFELINE_FD"
-	// ListenerEnv is the descriptor of the socket on which a transport answers.
+	// ListenerEnv identifies the socket on which a transport accepts clients.
 	ListenerEnv = "STATION_LISTENER_FD"
-	// LinkEnv is the descriptor of the plugin's end of NewLink.
+	// LinkEnv identifies the plugin's end of the link; see NewLink.
 	LinkEnv = "STATION_LINK_FD"
 )
 
-// Peer passes requests on to another station.
+// Peer forwards requests to another station.
 type Peer = transportrpc.Peer
 
-// NewPeer gives the Peer over a connection at whose other end ServePeer answers, and which it takes
-// for itself. Streams opens a further connection to the same station, for a body or an answer that
-// is large or goes on; the other station gives it to Streams.Accept.
+// NewPeer returns a Peer that takes ownership of link. The other station must run ServePeer on its end. The streams
+// function opens an additional connection to that station, for a large or streaming request or response body. The other
+// station passes that connection to Streams.Accept.
 func NewPeer(link net.Conn, streams func(context.Context) (net.Conn, error)) *Peer {
 	return transportrpc.NewPeer(link, streams)
 }
 
-// Streams are the further connections that other stations open. One serves for all of them.
+// Streams holds the additional connections that other stations open. One Streams serves all stations.
 type Streams = transportrpc.Streams
 
-// NewStreams gives Streams that have none yet.
+// NewStreams returns an empty Streams.
 func NewStreams() *Streams { return transportrpc.NewStreams() }
 
-// ServePeer answers what a Peer passes on, until the link breaks. The error says why; it has
-// closed the link by then.
+// ServePeer serves the requests that a Peer forwards until the link fails. It then closes the link and returns the
+// cause.
 func ServePeer(link net.Conn, streams *Streams, station http.Handler) error {
 	return transportrpc.Serve(link, streams, station)
 }
 
-// EncodeCommits gives commits as they travel to another station. What several calls gave stands for
-// all of their commits when it is put together.
+// EncodeCommits serializes commits for another station. The results of several calls can be concatenated and decoded as
+// one list.
 func EncodeCommits(commits []storage.Commit) ([]byte, error) {
 	return storagerpc.EncodeCommits(commits)
 }
 
-// DecodeCommits reads what EncodeCommits gave.
+// DecodeCommits parses the output of EncodeCommits.
 func DecodeCommits(b []byte) ([]storage.Commit, error) { return storagerpc.DecodeCommits(b) }
