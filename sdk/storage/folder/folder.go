@@ -1,5 +1,5 @@
-// Package folder makes the data folder of a storage plugin, lets one process at a time use
-// it, and replaces files in a way that a power cut does not undo.
+// Package folder creates and locks the data folder of a storage plugin, and replaces files in a way that survives a
+// power failure.
 package folder
 
 import (
@@ -17,12 +17,12 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Make is os.MkdirAll whose result survives a power cut.
+// Make is like os.MkdirAll, but the result survives a power failure.
 func Make(dir string) error {
 	parent := filepath.Dir(dir)
 	if _, err := os.Stat(dir); err == nil {
-		// A process before may have been killed between making it and the sync. In a
-		// folder that one may not even list nobody else has made it for us.
+		// An earlier process may have been killed between creating dir and syncing its parent. If the parent is not
+		// even readable, assume that no such process created dir.
 		if err := Sync(parent); !errors.Is(err, fs.ErrPermission) {
 			return err
 		}
@@ -39,7 +39,7 @@ func Make(dir string) error {
 	return Sync(parent)
 }
 
-// Sync makes the names in a folder durable.
+// Sync makes the entries of a directory durable.
 func Sync(dir string) error {
 	d, err := os.Open(dir)
 	if err != nil {
@@ -48,7 +48,7 @@ func Sync(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Rename is os.Rename whose result survives a power cut.
+// Rename is like os.Rename, but the result survives a power failure.
 func Rename(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
@@ -56,8 +56,9 @@ func Rename(from, to string) error {
 	return Sync(filepath.Dir(to))
 }
 
-// ReplaceFile writes a file as a whole, for this user alone. After a power cut it has either the old
-// bytes or the new ones, and the new ones for certain once ReplaceFile has returned.
+// ReplaceFile atomically replaces the content of a file, and makes it accessible only to the current user. After a
+// power failure the file has either the old or the new content. The new content is durable once ReplaceFile returns
+// nil.
 func ReplaceFile(name string, b []byte) error {
 	f, err := os.OpenFile(name+".new", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -71,12 +72,12 @@ func ReplaceFile(name string, b []byte) error {
 }
 
 const (
-	lockWait = 5 * time.Second       // for a process that may be about to end
-	lockPoll = 25 * time.Millisecond // between two tries
+	lockWait = 5 * time.Second       // the lock holder may be about to exit
+	lockPoll = 25 * time.Millisecond // interval between attempts
 )
 
-// Lock takes the lock of a data folder, which ends with the file that it gives, or with the
-// process. The file names the process, for whoever finds it locked.
+// Lock locks a data folder until the returned file is closed or the process exits. It writes the process ID to the lock
+// file, so that other processes can report who holds the lock.
 func Lock(ctx context.Context, dir string) (*os.File, error) {
 	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -84,8 +85,9 @@ func Lock(ctx context.Context, dir string) (*os.File, error) {
 	}
 	if err := flock(ctx, f); err != nil {
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			pid, _ := os.ReadFile(f.Name()) // that it is locked counts, and not by whom
-			err = errs.New(errs.Unavailable, "folder_in_use", "The data folder %s is in use by process %s.", dir, strings.TrimSpace(string(pid)))
+			pid, _ := os.ReadFile(f.Name()) // best effort: the process ID is only informational
+			err = errs.New(errs.Unavailable, "folder_in_use", "The data folder %s is in use by process %s.",
+				dir, strings.TrimSpace(string(pid)))
 		}
 		return nil, errors.Join(err, f.Close())
 	}
@@ -99,7 +101,7 @@ func Lock(ctx context.Context, dir string) (*os.File, error) {
 	return f, nil
 }
 
-// flock locks a file, or gives unix.EWOULDBLOCK after lockWait.
+// flock locks f, or returns unix.EWOULDBLOCK after lockWait.
 func flock(ctx context.Context, f *os.File) error {
 	ctx, cancel := context.WithTimeout(ctx, lockWait)
 	defer cancel()
