@@ -1,8 +1,6 @@
-// Package text is how what an object holds is written as lines that cat, an
-// editor and diff understand: the escapes of a column, the checksum of a line,
-// and the columns of keys, log entries, versions and files. Archives are made of
-// it (package archive), and the bundled storage plugin keeps its files in it; any
-// other may.
+// Package text encodes an object's data as lines that work with cat, diff and editors. It defines column escaping, line
+// checksums, and the columns for keys, log entries, versions and files. Package archive and the bundled storage plugin
+// use this format, and other plugins may use it too.
 package text
 
 import (
@@ -13,14 +11,13 @@ import (
 	"unicode/utf8"
 )
 
-// Castagnoli is the table of CRC-32C, the checksum of lines.
+// Castagnoli is the table for CRC-32C, the line checksum.
 var Castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 const hexDigits = "0123456789abcdef"
 
-// Append appends s so that it stands in one column of one line: \t \n \r
-// \\ as in LinearTSV, any other control byte and any byte that is not part of
-// valid UTF-8 as \xHH. What comes out is valid UTF-8.
+// Append appends s to b, escaped for use as one column. It writes \t, \n, \r and \\ as in LinearTSV, and other control
+// bytes and invalid UTF-8 as \xHH. The appended text is always valid UTF-8.
 func Append[T string | []byte](b []byte, s T) []byte {
 	done := 0 // s[:done] has been appended
 	for i := 0; i < len(s); {
@@ -55,7 +52,7 @@ func Append[T string | []byte](b []byte, s T) []byte {
 	return append(b, s[done:]...)
 }
 
-// Parse undoes Append; ok is false for a backslash that begins no escape.
+// Parse reverses Append. It returns false if col contains an invalid escape sequence.
 func Parse(col []byte) (s []byte, ok bool) {
 	i := bytes.IndexByte(col, '\\')
 	if i < 0 {
@@ -96,7 +93,7 @@ func Parse(col []byte) (s []byte, ok bool) {
 	return s, true
 }
 
-// AppendHex32 appends eight lower-case hex digits.
+// AppendHex32 appends n as eight lowercase hex digits.
 func AppendHex32(b []byte, n uint32) []byte {
 	for shift := 28; shift >= 0; shift -= 4 {
 		b = append(b, hexDigits[n>>shift&15])
@@ -104,14 +101,14 @@ func AppendHex32(b []byte, n uint32) []byte {
 	return b
 }
 
-// ParseHex32 reads exactly eight hex digits.
+// ParseHex32 parses exactly eight hex digits.
 func ParseHex32(b []byte) (uint32, bool) {
 	n, err := strconv.ParseUint(string(b), 16, 32)
 	return uint32(n), err == nil && len(b) == 8
 }
 
-// Seal ends the line that begins at start: a tab, the CRC-32C of the line
-// before that tab, a newline.
+// Seal finishes the line that starts at b[start]. It appends a tab, the CRC-32C of the line before that tab, and a
+// newline.
 func Seal(b []byte, start int) []byte {
 	sum := crc32.Checksum(b[start:], Castagnoli)
 	b = append(b, '\t')
@@ -119,21 +116,21 @@ func Seal(b []byte, start int) []byte {
 	return append(b, '\n')
 }
 
-// Verdict is what a line's checksum says of it.
+// Verdict is the result of verifying a line's checksum.
 type Verdict int
 
 // The verdicts, from best to worst.
 const (
-	Whole   Verdict = iota // as it was written
-	ByHand                 // without a checksum: somebody edited it
-	Damaged                // a wrong checksum or a wrong number of columns
+	Whole   Verdict = iota // the checksum matches
+	ByHand                 // no checksum: the line was edited by hand
+	Damaged                // wrong checksum or wrong number of columns
 )
 
-// Split cuts a line without its newline into its columns, which share its
-// memory. A Whole line has len(cols) columns and a checksum.
+// Split splits a line, without its newline, into cols and verifies its checksum. The columns alias line. A Whole line
+// has len(cols) columns followed by a checksum.
 //
-// A person's editor may end lines in \r\n; no escaped line holds a \r. Such a
-// line is taken, as one that was edited.
+// An editor may end lines with \r\n. Because an escaped line never contains \r, Split strips it and reports ByHand at
+// best.
 func Split(line []byte, cols [][]byte) Verdict {
 	if cut, ok := bytes.CutSuffix(line, []byte{'\r'}); ok {
 		return max(ByHand, splitColumns(cut, cols))
@@ -165,11 +162,11 @@ func splitColumns(line []byte, cols [][]byte) Verdict {
 // timeLayout is RFC 3339 with microseconds, in UTC.
 const timeLayout = "2006-01-02T15:04:05.000000Z07:00"
 
-// AppendTime appends a time, in UTC.
+// AppendTime appends t in UTC, in RFC 3339 format with microseconds.
 func AppendTime(b []byte, t time.Time) []byte { return t.UTC().AppendFormat(b, timeLayout) }
 
-// ParseTime also takes what a person may write: any RFC 3339 time. The year has four digits in UTC too,
-// or nobody could write the time again.
+// ParseTime parses any RFC 3339 time, so that hand-edited values are accepted. The year must also have four digits in
+// UTC, or the time could not be written back.
 func ParseTime(b []byte) (time.Time, bool) {
 	t, err := time.Parse(time.RFC3339Nano, string(b))
 	t = t.UTC().Truncate(time.Microsecond)

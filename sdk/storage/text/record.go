@@ -10,8 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// The first lines of tables of keys, entries, versions and files, and how many
-// columns come before the checksum.
+// Header lines for the tables of keys, log entries, versions and files, and the number of columns before the checksum
+// in each.
 const (
 	StateHeader    = "key\tvalue\tstamp\tcrc\n"
 	LogHeader      = "entry_id\ttimestamp\tlevel\tmessage\tfields\tcrc\n"
@@ -27,13 +27,13 @@ const (
 // AppendNumber appends a decimal number.
 func AppendNumber(b []byte, n uint64) []byte { return strconv.AppendUint(b, n, 10) }
 
-// ParseNumber reads a decimal number.
+// ParseNumber parses a decimal number.
 func ParseNumber(b []byte) (uint64, bool) {
 	n, err := strconv.ParseUint(string(b), 10, 64)
 	return n, err == nil
 }
 
-// AppendChange appends the columns of a key.
+// AppendChange appends the columns of a state change.
 func AppendChange(b []byte, c *storage.StateChange) []byte {
 	b = append(Append(b, c.Key), '\t')
 	if !c.Deleted {
@@ -42,8 +42,8 @@ func AppendChange(b []byte, c *storage.StateChange) []byte {
 	return c.Stamp.AppendTo(append(b, '\t'))
 }
 
-// ParseChange reads the columns of a key; an empty value is a tombstone. What a
-// program wrote is JSON; what a person wrote may not be, and is looked at.
+// ParseChange parses the columns of a state change. An empty value is a tombstone. Unless how is Whole, the line may
+// have been edited by hand, so the value is checked to be JSON.
 func ParseChange(cols [][]byte, how Verdict) (c storage.StateChange, ok bool) {
 	key, ok1 := Parse(cols[0])
 	value, ok2 := Parse(cols[1])
@@ -67,8 +67,8 @@ func AppendEntry(b []byte, e *storage.Entry) []byte {
 	return Append(b, e.Fields)
 }
 
-// ParseEntry reads the columns of a log entry. What a program wrote has a JSON
-// object as fields; what a person wrote may not, and is looked at.
+// ParseEntry parses the columns of a log entry. Unless how is Whole, the line may have been edited by hand, so the
+// fields are checked to be a JSON object.
 func ParseEntry(cols [][]byte, how Verdict) (e storage.Entry, ok bool) {
 	n, err := id.ParseEntry(string(cols[0]))
 	t, ok1 := ParseTime(cols[1])
@@ -88,8 +88,8 @@ func ParseEntry(cols [][]byte, how Verdict) (e storage.Entry, ok bool) {
 	return e, true
 }
 
-// AppendVersion appends the columns of a version, its text aside. The modules
-// that it uses follow its hash: "<hash> lib_text@3 lib_time@1".
+// AppendVersion appends the columns of a version, without its text. Module dependencies follow the hash: "<hash>
+// lib_text@3 lib_time@1".
 func AppendVersion(b []byte, v *storage.Version) []byte {
 	b = append(AppendNumber(b, v.Number), '\t')
 	b = append(AppendTime(b, v.Time), '\t')
@@ -103,7 +103,7 @@ func AppendVersion(b []byte, v *storage.Version) []byte {
 	return b
 }
 
-// ParseVersion reads the columns of a version.
+// ParseVersion parses the columns of a version.
 func ParseVersion(cols [][]byte) (v storage.Version, ok bool) {
 	n, ok1 := ParseNumber(cols[0])
 	t, ok2 := ParseTime(cols[1])
@@ -137,14 +137,22 @@ func AppendFile(b []byte, f *storage.File) []byte {
 	return f.Stamp.AppendTo(b)
 }
 
-// ParseFile reads the columns of a file; an empty hash is a tombstone. The name
-// has passed storage.CheckFile, whoever wrote it.
+// ParseFile parses the columns of a file. An empty hash marks a tombstone. The result is always validated with
+// storage.CheckFile.
 func ParseFile(cols [][]byte) (f storage.File, ok bool) {
 	name, ok1 := Parse(cols[0])
 	media, ok2 := Parse(cols[1])
 	size, ok3 := ParseNumber(cols[2])
 	t, ok4 := ParseTime(cols[4])
 	stamp, err := hlc.Parse(string(cols[5]))
-	f = storage.File{Name: string(name), Type: string(media), Size: int64(size), Hash: string(cols[3]), Time: t, Stamp: stamp, Deleted: len(cols[3]) == 0}
+	f = storage.File{
+		Name:    string(name),
+		Type:    string(media),
+		Size:    int64(size),
+		Hash:    string(cols[3]),
+		Time:    t,
+		Stamp:   stamp,
+		Deleted: len(cols[3]) == 0,
+	}
 	return f, ok1 && ok2 && ok3 && ok4 && err == nil && size < 1<<62 && storage.CheckFile(&f) == nil
 }
