@@ -34,15 +34,15 @@ func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.F
 	return list, err
 }
 
-// named gives the range of the rows whose names begin with prefix and are greater
-// than last; most is how long a name can be.
+// named returns the key range of the rows whose names start with prefix and are greater than last. No stored name is
+// longer than maxLength.
 func named(space uint64, row byte, prefix, last string, maxLength int) (from, to []byte) {
 	from = rowKey(space, row, prefix)
 	to = after(from)
 	if last == "" || last < prefix {
 		return from, to
 	}
-	if len(last) > maxLength { // no name lies between the two
+	if len(last) > maxLength { // no valid name sorts between last and its truncation
 		last = last[:maxLength]
 	}
 	return append(rowKey(space, row, last), 0), to
@@ -75,7 +75,7 @@ func (s *Store) ReadFile(ctx context.Context, object id.Object, name string, fro
 	return f.File, s.read(ctx, content{object: object, space: f.bytes, size: f.Size, want: f.Hash, at: from, release: release}), nil
 }
 
-// read gives a reader of the bytes in a space that is pinned for it.
+// read returns a reader for c, whose space must already be pinned.
 func (s *Store) read(ctx context.Context, c content) io.ReadCloser {
 	c.s, c.ctx = s, ctx
 	if c.at == 0 {
@@ -85,17 +85,17 @@ func (s *Store) read(ctx context.Context, c content) io.ReadCloser {
 	return &c
 }
 
-// content reads the bytes in a space, each row in a transaction of its own.
+// content reads file content from a space, using one transaction per row.
 type content struct {
 	s       *Store
 	ctx     context.Context
 	object  id.Object
 	space   uint64
 	size    int64
-	at      int64 // behind rest
+	at      int64 // offset of the first byte after rest
 	rest    []byte
 	want    string
-	hash    hash.Hash // of what was read, where that began at 0; else nil
+	hash    hash.Hash // hash of the bytes read so far; nil unless reading started at offset 0
 	release func()
 	stop    func() bool
 }
@@ -112,8 +112,8 @@ func (c *content) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// next reads the row that holds what stands at at. The last one is not given where the bytes are
-// not those that were stored.
+// next loads the chunk that contains offset c.at. If the hash does not match, it returns an error instead of the last
+// chunk.
 func (c *content) next() error {
 	if c.at == c.size {
 		return io.EOF
@@ -128,7 +128,7 @@ func (c *content) next() error {
 		}
 		return err
 	})
-	if gone := c.ctx.Err(); gone != nil { // the rows are not kept any longer
+	if gone := c.ctx.Err(); gone != nil { // cancellation unpins the space, so the row may have been removed
 		return errs.Wrap(errs.Unavailable, "storage.ReadFile", gone, "The data of object %q was given up before its end.", c.object)
 	}
 	if err != nil {
@@ -136,7 +136,7 @@ func (c *content) next() error {
 	}
 	end := c.at + int64(len(row))
 	if c.hash != nil {
-		_, _ = c.hash.Write(row) // a hash takes every byte
+		_, _ = c.hash.Write(row) // never fails
 	}
 	if row == nil || end == c.size && c.hash != nil && hex.EncodeToString(c.hash.Sum(nil)) != c.want {
 		return errs.New(errs.Corrupt, "", "The bytes of a file of object %q are not those that were stored.", c.object)

@@ -1,7 +1,6 @@
-// Package kv is a complete storage over any ordered key-value database with
-// transactions: an author implements DB, and Store is the whole contract of
-// package storage. Package kvtest tests a DB by itself, and storagetest the
-// storage that comes of it.
+// Package kv implements storage.Storage on top of any ordered, transactional key-value database. A plugin author
+// implements DB, and Store provides the rest. Package kvtest tests a DB on its own, and package storagetest tests the
+// resulting storage.
 //
 //	func main() {
 //		sdk.Serve(kv.New(kv.Options{Info: plugin.Info{Name: "bolt", Version: "1"}, Open: open}))
@@ -9,8 +8,8 @@
 //
 //	func open(dir string, v plugin.Values) (kv.DB, error) { … }
 //
-// PLUGINS.md has a whole program. The package never caches: what it answers is what the
-// database holds. DESIGN.md beside it says how the rows look and why.
+// PLUGINS.md has a complete example. The package caches nothing, so every read comes from the database. DESIGN.md in
+// this directory explains the row layout.
 package kv
 
 import (
@@ -23,97 +22,93 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// The largest of what a Store puts, in bytes.
+// Maximum sizes of the keys and values that a Store writes, in bytes.
 const (
 	MaxKeySize   = 600
 	MaxValueSize = 64 << 20
 )
 
-// DB is an open database: a map from keys to values, both byte strings, ordered by
-// the keys' bytes. A Store never puts an empty key or an empty value, and none
-// larger than MaxKeySize and MaxValueSize; a database that takes less refuses what
-// is larger with an error of Put.
+// DB is an open database: a map from byte-string keys to byte-string values, sorted bytewise by key. A Store never
+// writes an empty key or value, or one larger than MaxKeySize or MaxValueSize. A database with lower limits returns an
+// error from Put when they are exceeded.
 //
-// View is called by many goroutines at once, also while an Update runs. Update is
-// called by one goroutine at a time, and may wait until the Views that run have ended;
-// neither is called within the other. The Store does nothing slow in a transaction, and keeps none open between calls: a
-// stream of a file is many short ones.
+// View is called concurrently, including during an Update. Update is called by one goroutine at a time, and may wait
+// for running Views to finish. Transactions are never nested. The Store does no slow work in a transaction and keeps
+// none open between calls; it streams a file in many short ones.
 type DB interface {
-	// View calls f once with the database as the last Update that succeeded left
-	// it. Whatever is written meanwhile, f sees none of it. It gives f's error as it is.
+	// View calls f once with a snapshot of the database as of the last successful Update. Concurrent writes are not
+	// visible to f. View returns the error from f unchanged.
 	View(f func(Reader) error) error
 
-	// Update calls f once, and makes all that f put and deleted durable, or none
-	// of it. Where it returns nil, that has been synced to the disk: a power cut
-	// the moment after takes none of it, and each View from then on sees it all.
+	// Update calls f once and applies its writes atomically. If Update returns nil, the writes must have been synced to
+	// disk, so that they survive a power failure, and must be visible to every later View.
 	//
-	// Where f gives an error, Update keeps nothing and gives that error as it is.
-	// An error of the database itself has the kind errs.Unavailable where it is
-	// certain that nothing was kept and that the database can go on: a full disk, for
-	// one. After any other error, above all that of a failed sync, nobody knows what is
-	// kept: the Store ends the process, and the next one opens the database again.
-	// Update never tries a sync again.
+	// If f returns an error, Update rolls back and returns that error unchanged.
+	//
+	// If the database itself fails, Update returns errs.Unavailable only if it is certain that nothing was written and
+	// that the database is still usable, as with a full disk. After any other error, especially a failed sync, the
+	// state on disk is unknown. The Store then exits the process, and the next process reopens the database. Update
+	// must never retry a sync.
 	Update(f func(Writer) error) error
 
-	// Close closes the database. No transaction runs then.
+	// Close closes the database. It is never called during a transaction.
 	Close() error
 }
 
-// Reader reads the database as of one moment. It is for the goroutine that got it,
-// until the function that got it returns.
+// Reader reads from a snapshot of the database. It may be used only by the goroutine that runs the transaction
+// function, and only until that function returns.
 type Reader interface {
-	// Get gives the value of a key, nil where there is none. The value must not be
-	// changed, and is valid until the transaction ends.
+	// Get returns the value of key, or nil if there is none. The value must not be modified, and is valid until the
+	// transaction ends.
 	Get(key []byte) ([]byte, error)
 
-	// Range calls use with each key from from on and before to, and its value, in
-	// the order of the keys' bytes, or, where down, in the opposite one, until
-	// use returns false; none where from is not before to. Its cost is that of the rows it gives, however many others
-	// there are. Both are valid until use returns. Within use nothing is put or deleted.
+	// Range calls use for each key in [from, to) until use returns false. Keys are visited in ascending bytewise order,
+	// or descending if down is set. The range is empty if from is not less than to. The cost must depend on the number
+	// of rows visited, not on the size of the database.
+	//
+	// The key and value are valid only until use returns. The use function never calls Put or Delete.
 	Range(from, to []byte, down bool, use func(key, value []byte) bool) error
 }
 
-// Writer reads and changes the database. What it has put and deleted shows in its
-// own Get and Range.
+// Writer reads and modifies the database. Get and Range see the transaction's own writes.
 type Writer interface {
 	Reader
 
-	// Put gives a key a value, whether or not it had one. Both belong to the caller
-	// again once the transaction has ended, and are not changed before.
+	// Put sets the value of key, replacing any previous value. The caller does not modify key or value until the
+	// transaction ends, but may reuse them afterward.
 	Put(key, value []byte) error
 
-	// Delete takes a key out. One that is not there is no error.
+	// Delete removes key. It is not an error if the key does not exist.
 	Delete(key []byte) error
 }
 
-// Options say how a Store comes to its database.
+// Options configures a Store.
 type Options struct {
-	// Info is the plugin's name, version and what can be set of it. Its Kind is filled in.
+	// Info holds the plugin's name, version and options. New sets its Kind.
 	Info plugin.Info
 
-	// Open opens the database in a data folder, which is there, and makes it where it is
-	// missing. Values are those of Info.Options.
+	// Open opens the database in dir, creating the database if necessary. The directory already exists, and v holds the
+	// values of Info.Options.
 	//
-	// The Store has locked the folder: no other station's storage has it open. It syncs the
-	// folder's own entries after Open.
+	// The Store locks the directory first, so no other station has it open, and syncs the directory after Open returns.
 	Open func(dir string, v plugin.Values) (DB, error)
 
-	// Elsewhere says that the database does not lie in the data folder, but on a server, for
-	// instance. Then the Store leaves the folder alone, and Open keeps other stations out.
+	// Elsewhere indicates that the database is outside the data folder, on a server for example. The Store then does
+	// not touch the folder, and Open must lock out other stations.
 	Elsewhere bool
 
-	// Log is where damage and what is cleared away are told. Nil stands for slog.Default,
-	// which is the station's log in a program that calls sdk.Serve.
+	// Log receives reports about damaged data and cleanup. The default is slog.Default, which writes to the station's
+	// log in a program that calls sdk.Serve.
 	Log *slog.Logger
 
-	// End ends the process, after an error of which nobody knows what it has left.
-	// Nil logs it and exits with 1. It is for tests: a Store serves nothing any more.
+	// End is called after an error that leaves the database in an unknown state. The default logs the error and exits
+	// with status 1. Tests can override it; the Store rejects all further calls either way.
 	End func(error)
 }
 
-// DiskFull gives an error of a write for which the disk had no room as errs.Unavailable,
-// and any other as it is. It is for the Update of a database of which such a write changes
-// nothing that counts. No room for a sync is another matter: nobody knows what that kept.
+// DiskFull converts a write error caused by a full disk to errs.Unavailable, and returns other errors unchanged. Use it
+// in DB.Update if such a failed write leaves the committed data intact. It does not convert a failed sync, whose
+// outcome is unknown.
 func DiskFull(err error) error {
 	write, ok := errors.AsType[*fs.PathError](err)
 	if ok && write.Op == "write" && (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EFBIG)) {

@@ -11,10 +11,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Logs implements storage.Storage. An entry has a position, counted from the
-// first, and its row the newest time up to it: both ends of a range of times are
-// found by halving. A cursor is a direction, the incarnation and the position of
-// the entry that is looked at next.
+// Logs implements storage.Storage. Each entry is keyed by its position in the log and stores the running maximum of the
+// entry times, so binary search finds both ends of a time range. A cursor encodes the direction, the incarnation and
+// the position of the next entry to examine.
 func (s *Store) Logs(_ context.Context, q storage.LogsQuery) (page storage.LogsPage, err error) {
 	err = s.view(func(r Reader) error {
 		if err := storage.CheckLogs(&q); err != nil {
@@ -34,7 +33,7 @@ func (s *Store) Logs(_ context.Context, q storage.LogsQuery) (page storage.LogsP
 	return page, err
 }
 
-// pager makes one page of a log.
+// pager builds one page of a log.
 type pager struct {
 	s      *Store
 	r      Reader
@@ -65,7 +64,7 @@ func (p *pager) run() (storage.LogsPage, error) {
 	return p.page, err
 }
 
-// bounds gives the positions of the page: those of the times, from the cursor on.
+// bounds returns the range of positions to scan, based on the query's time range and cursor.
 func (p *pager) bounds() (from, to uint64, err error) {
 	to = p.rec.entries
 	at := to
@@ -97,7 +96,7 @@ func (p *pager) bounds() (from, to uint64, err error) {
 	return from, to, nil
 }
 
-// seek gives the first position that counts as of t or later.
+// seek returns the first position whose running maximum time is t or later.
 func (p *pager) seek(t time.Time) (uint64, error) {
 	at, low, high := t.UnixMicro(), uint64(0), p.rec.entries
 	for low < high {
@@ -119,7 +118,7 @@ func (p *pager) seek(t time.Time) (uint64, error) {
 	return low, nil
 }
 
-// cursor names the entry at a position as the next one, in a direction.
+// cursor returns the cursor that resumes at position at in the given direction.
 func (p *pager) cursor(oldest bool, at uint64) string {
 	direction := "n"
 	if oldest {
@@ -128,10 +127,11 @@ func (p *pager) cursor(oldest bool, at uint64) string {
 	return direction + strconv.FormatUint(p.rec.Incarnation, 10) + "." + strconv.FormatUint(at, 10)
 }
 
-// full reports whether the page ends here. It has looked at one entry at least.
+// full reports whether the page must end. A page always examines at least one entry.
 func (p *pager) full() bool {
 	l := &p.s.limits
-	return len(p.page.Entries) == p.q.Limit || p.page.Scanned > 0 && (p.page.Scanned == l.rows || p.bytes >= l.bytes || p.page.Scanned%64 == 0 && time.Since(p.began) > l.time)
+	return len(p.page.Entries) == p.q.Limit ||
+		p.page.Scanned > 0 && (p.page.Scanned == l.rows || p.bytes >= l.bytes || p.page.Scanned%64 == 0 && time.Since(p.began) > l.time)
 }
 
 // add appends an entry to the page if it matches the query. A damaged entry is reported and skipped.

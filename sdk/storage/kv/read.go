@@ -31,7 +31,7 @@ func (s *Store) Objects(_ context.Context, q storage.ObjectsQuery) (list []stora
 	return list, err
 }
 
-// Sizes implements storage.Storage. What counts are the bytes of the rows, without what the database needs for itself.
+// Sizes implements storage.Storage. It counts the bytes in the rows and ignores the database's own overhead.
 func (s *Store) Sizes(ctx context.Context, objects []id.Object) ([]int64, error) {
 	sizes := make([]int64, len(objects))
 	if len(objects) > storage.MaxPage {
@@ -55,7 +55,7 @@ func (s *Store) Sizes(ctx context.Context, objects []id.Object) ([]int64, error)
 	return sizes, nil
 }
 
-// size adds up the rows of an object. A log longer than a page is taken to be like its newest entries.
+// size adds up the row sizes of an object. For a log longer than a page, it extrapolates from the newest entries.
 func (s *Store) size(r Reader, rec *record) (size int64, err error) {
 	for _, row := range []byte{stateRow, versionRow, sourceRow, fileRow} {
 		from := rowKey(rec.space, row, "")
@@ -100,7 +100,7 @@ func (s *Store) Load(_ context.Context, object id.Object) (o storage.Object, err
 	return o, err
 }
 
-// readState gives all keys of an object, tombstones included that are not forgotten.
+// readState returns all keys of an object, including unexpired tombstones.
 func readState(r Reader, object id.Object, rec *record) (list []storage.StateChange, err error) {
 	from := rowKey(rec.space, stateRow, "")
 	err = scan(r, object, from, after(from), false, parseState, func(_ []byte, c storage.StateChange) bool {
@@ -126,7 +126,7 @@ func (s *Store) State(_ context.Context, q storage.StateQuery) (page storage.Sta
 		looked, size, last := 0, 0, ""
 		return scan(r, q.Object, from, to, false, parseState, func(_ []byte, c storage.StateChange) bool {
 			if looked == s.limits.rows || !c.Deleted && (len(page.Items) == q.Limit || size >= s.limits.bytes) {
-				page.Next = last // only where there is a key behind it
+				page.Next = last // set only if another row follows
 				return false
 			}
 			if !c.Deleted {
@@ -156,7 +156,8 @@ func (s *Store) Versions(_ context.Context, q storage.VersionsQuery) (list []sto
 	return list, err
 }
 
-// readVersions gives versions before a number, all of them where that is 0, newest first.
+// readVersions returns up to limit versions with numbers less than before, newest first. If before is 0, it starts at
+// the newest.
 func readVersions(r Reader, object id.Object, space, before uint64, limit int) (list []storage.Version, err error) {
 	from := rowKey(space, versionRow, "")
 	to := after(from)
@@ -191,7 +192,7 @@ func (s *Store) Version(_ context.Context, object id.Object, number uint64) (v s
 	return v, err
 }
 
-// readSource gives the text of a version.
+// readSource returns the text of a version, after verifying its hash.
 func readSource(r Reader, object id.Object, space uint64, v *storage.Version) ([]byte, error) {
 	row, err := r.Get(numberKey(space, sourceRow, v.Number))
 	if err != nil {

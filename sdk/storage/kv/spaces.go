@@ -12,28 +12,27 @@ import (
 	"github.com/dbbasic/station/sdk/hlc"
 )
 
-// What has many rows, the incarnation of an object or the bytes of a file, has a space: a
-// number that its keys begin with. One row says that a space is garbage, and so
-// removes it at once; its own rows are taken away afterwards, piece by piece. A space
-// that is being filled is garbage from its first row on, until the transaction that
-// makes it something. So what a crash leaves behind is always named.
+// A space is a numeric key prefix for a large group of rows: one incarnation of an object, or the content of one file.
+// Writing a garbage marker deletes a space logically, and the sweeper later removes its rows in batches. A space that
+// is being filled is marked as garbage from its first row until the transaction that puts it to use, so a crash never
+// leaks rows.
 
-// spaces are those that somebody uses, whose rows stay even where they are garbage.
+// spaces tracks the spaces that are in use. The rows of a pinned space are kept even if it is garbage.
 type spaces struct {
-	// found is held for reading from the look that finds a space to its pin, and for
-	// writing when the sweeper decides: one that is found is pinned in time.
+	// found is read-locked from the lookup of a space until it is pinned, and write-locked while the sweeper decides
+	// whether to remove one. This keeps the sweeper from removing a space between the lookup and the pin.
 	found  sync.RWMutex
 	mu     sync.Mutex
 	pins   map[uint64]int
-	waited map[uint64]bool     // garbage spaces that the sweeper found pinned: uploads, most of all
-	forget map[uint64]hlc.Time // those with tombstones that are forgotten up to a stamp
+	waited map[uint64]bool     // garbage spaces that the sweeper skipped because they were pinned, mostly uploads
+	forget map[uint64]hlc.Time // spaces with expired tombstones, and the time up to which they have expired
 }
 
 func newSpaces() spaces {
 	return spaces{pins: map[uint64]int{}, waited: map[uint64]bool{}, forget: map[uint64]hlc.Time{}}
 }
 
-// pin keeps the rows of some spaces until release is called.
+// pin protects the given spaces from the sweeper until release is called.
 func (s *Store) pin(list ...uint64) (release func()) {
 	s.spaces.mu.Lock()
 	defer s.spaces.mu.Unlock()
@@ -56,9 +55,9 @@ func (s *Store) pin(list ...uint64) (release func()) {
 	})
 }
 
-// free reports whether the rows of a space may go: nobody uses it, and it is garbage. Then nobody can
-// find it any more, nor make it something. The order matters: an upload is pinned until the commit
-// that makes it a file has been stored. That file may be replaced, and so garbage again, while it is read.
+// free reports whether a space is unpinned and garbage, in which case nothing can find or reuse it and its rows can be
+// removed. The pin must be checked first: an upload stays pinned until the commit that turns it into a file is stored.
+// That file may be replaced, and so become garbage again, while it is being read.
 func (s *Store) free(space uint64) (free bool, err error) {
 	s.spaces.found.Lock()
 	defer s.spaces.found.Unlock()
@@ -79,7 +78,7 @@ func (s *Store) free(space uint64) (free bool, err error) {
 	return free, err
 }
 
-// find is a view that pins the spaces it finds, until release is called.
+// find runs look in a read transaction and pins the spaces that it returns until release is called.
 func (s *Store) find(look func(r Reader) ([]uint64, error)) (release func(), err error) {
 	s.spaces.found.RLock()
 	defer s.spaces.found.RUnlock()
@@ -93,15 +92,15 @@ func (s *Store) find(look func(r Reader) ([]uint64, error)) (release func(), err
 	return s.pin(list...), nil
 }
 
-// sweepEvery is how often the sweeper looks without being woken: for uploads that
-// are too old, again at what failed, and whether a database takes changes again.
+// sweepEvery is how often the sweeper runs without being woken. These runs expire uploads, retry failed work, and check
+// whether the database accepts writes again.
 const sweepEvery = time.Minute
 
-// sweeper runs a function each minute, and soon after it is woken.
+// sweeper runs a function every sweepEvery, and soon after each call to wake.
 type sweeper struct {
-	running sync.Mutex // held while it runs
+	running sync.Mutex // held during a run
 	timer   *time.Timer
-	woken   atomic.Bool // a run is about to begin
+	woken   atomic.Bool // a run is about to start
 	stopped atomic.Bool
 }
 
@@ -115,7 +114,7 @@ func (w *sweeper) start(sweep func()) {
 			return
 		}
 		w.timer.Reset(sweepEvery)
-		w.woken.Store(false) // who wakes it from now on has it run again
+		w.woken.Store(false) // from here on, wake schedules another run
 		sweep()
 	})
 }
@@ -126,7 +125,7 @@ func (w *sweeper) wake() {
 	}
 }
 
-// stop ends it, and waits for the piece that is under way. A second stop does nothing.
+// stop stops the sweeper and waits for its current transaction. Further calls do nothing.
 func (w *sweeper) stop() {
 	w.stopped.Store(true)
 	w.running.Lock()
@@ -136,7 +135,7 @@ func (w *sweeper) stop() {
 	}
 }
 
-// sweep takes away what nobody needs any more. What is left is looked at again in a minute.
+// sweep removes data that is no longer needed. It runs again after sweepEvery at the latest.
 func (s *Store) sweep() {
 	s.probe()
 	s.expire()
@@ -145,7 +144,7 @@ func (s *Store) sweep() {
 	}
 }
 
-// sweepGarbage takes away each garbage space that nobody uses.
+// sweepGarbage removes all garbage spaces that are not pinned.
 func (s *Store) sweepGarbage() error {
 	for last := uint64(0); !s.sweeper.stopped.Load(); {
 		list, err := s.listGarbage(last)
@@ -176,8 +175,8 @@ func (s *Store) listGarbage(last uint64) (list []uint64, err error) {
 	return list, err
 }
 
-// sweepPiece takes away rows of a space, and with the last of them that it is
-// garbage. The bytes of its files are garbage with their rows.
+// sweepPiece deletes one batch of rows from a space, and deletes the garbage marker with the last batch. When it
+// deletes a file row, it marks the file's content as garbage.
 func (s *Store) sweepPiece(space uint64) (done bool, err error) {
 	var files []uint64
 	err = s.update(func(w Writer) error {
@@ -199,13 +198,13 @@ func (s *Store) sweepPiece(space uint64) (done bool, err error) {
 		return err
 	})
 	if len(files) > 0 {
-		s.sweeper.wake() // for those that this round has passed
+		s.sweeper.wake() // this run may already have passed those spaces
 	}
 	return done, err
 }
 
-// takeAway deletes those among some rows that are not needed, and gives where the next ones
-// begin; nil behind the last.
+// takeAway examines one batch of rows in a range and deletes those for which gone returns true. It returns the key at
+// which to continue, or nil at the end of the range.
 func (s *Store) takeAway(w Writer, from, to []byte, gone func(k, v []byte) bool) (next []byte, err error) {
 	var keys [][]byte
 	rows, size := 0, 0
@@ -225,8 +224,8 @@ func (s *Store) takeAway(w Writer, from, to []byte, gone func(k, v []byte) bool)
 	return next, err
 }
 
-// forget has the sweeper take away the tombstones of an incarnation up to a stamp. Nothing gives them any
-// more. Those that a process leaves behind stay until the object forgets the next ones.
+// forget asks the sweeper to remove an incarnation's tombstones up to until. Reads already skip them. If the process
+// exits first, they remain until the object next expires tombstones.
 func (s *Store) forget(space uint64, until hlc.Time) {
 	s.spaces.mu.Lock()
 	defer s.spaces.mu.Unlock()
@@ -234,7 +233,7 @@ func (s *Store) forget(space uint64, until hlc.Time) {
 	s.sweeper.wake()
 }
 
-// sweepForgotten takes forgotten tombstones away, some rows at a time.
+// sweepForgotten removes expired tombstones in batches.
 func (s *Store) sweepForgotten() (err error) {
 	s.spaces.mu.Lock()
 	list := s.spaces.forget
@@ -270,7 +269,7 @@ func (s *Store) forgetPiece(from, to []byte, until hlc.Time) (next []byte, err e
 	return next, err
 }
 
-// isForgotten reports whether the row of a key or a file is a tombstone up to a stamp.
+// isForgotten reports whether a state or file row is a tombstone stamped at or before until.
 func isForgotten(k, v []byte, until hlc.Time) bool {
 	if k[rowPrefix-1] == fileRow {
 		f, ok := parseFile(v)

@@ -18,48 +18,47 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// Store is a storage.Storage over a DB.
+// Store implements storage.Storage on top of a DB.
 type Store struct {
 	o Options
 
 	limits limits
 
-	lifecycle  sync.RWMutex // held for reading during each call; for writing by Configure and Close
+	lifecycle  sync.RWMutex // read-locked during each call; write-locked by Configure and Close
 	configured bool
-	dead       atomic.Bool // nobody knows what the database holds: nothing more is served
+	dead       atomic.Bool // the database is in an unknown state, so all calls are rejected
 	sick       atomic.Pointer[string]
 
-	changes *plugin.Buckets // seconds of each change
+	changes *plugin.Buckets // durations of write transactions, in seconds
 
-	db      DB       // nil unless it is open
-	lock    *os.File // of the data folder
+	db      DB       // nil unless the database is open
+	lock    *os.File // lock file of the data folder
 	station id.Station
 	boot    uint64
 
-	write   sync.Mutex // held during each Update and what belongs to it
+	write   sync.Mutex // held during each Update and the related bookkeeping
 	meta    meta       // guarded by write
-	kept    meta       // what the database has of it; guarded by write
-	uploads sync.Map   // the upload of each id
+	kept    meta       // meta as last stored in the database; guarded by write
+	uploads sync.Map   // maps upload IDs to upload values
 	spaces  spaces
 	sweeper sweeper
 }
 
 var _ storage.Storage = (*Store)(nil)
 
-// limits bound the work of one page and of one transaction; DESIGN.md says why
-// they are what they are.
+// limits bounds the work per page and per transaction. DESIGN.md explains the values.
 type limits struct {
-	rows      int           // of a page that are looked at
-	bytes     int           // of a page
-	time      time.Duration // for a page
-	piece     int           // bytes that one transaction of an upload, an import or a sweep writes or takes away
-	pieceRows int           // rows of one transaction of an import or a sweep
-	chunk     int           // bytes of a file in one row
+	rows      int           // rows examined per page
+	bytes     int           // bytes per page
+	time      time.Duration // time per page
+	piece     int           // bytes per transaction of an upload or import; a sweep deletes 16 times as much
+	pieceRows int           // rows per transaction of an import or sweep
+	chunk     int           // bytes of file content per row
 }
 
 var defaultLimits = limits{rows: 20_000, bytes: 4 << 20, time: 250 * time.Millisecond, piece: 1 << 20, pieceRows: 1000, chunk: chunkSize}
 
-// New gives a store that waits for Configure.
+// New returns a Store. Call Configure to open its database.
 func New(o Options) *Store {
 	o.Info.Kind = plugin.Storage
 	s := &Store{o: o, limits: defaultLimits, changes: plugin.NewDurations(), spaces: newSpaces()}
@@ -75,8 +74,8 @@ func New(o Options) *Store {
 // Info implements plugin.Plugin.
 func (s *Store) Info() plugin.Info { return s.o.Info }
 
-// Configure opens the database, makes the new boot number durable, and begins to
-// take away what the process before has left.
+// Configure opens the database, durably increments the boot number, and starts removing the garbage that the previous
+// process left.
 func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
@@ -105,11 +104,11 @@ func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 	return nil
 }
 
-// openFolder locks the data folder, opens the database in it, and begins a boot.
+// openFolder locks the data folder, opens the database and starts a new boot.
 func (s *Store) openFolder(ctx context.Context, dir string, v plugin.Values) (err error) {
 	defer func() {
 		if err != nil {
-			_ = s.closeFolder() // the error that counts is the first
+			_ = s.closeFolder() // report the original error
 		}
 	}()
 	if !s.o.Elsewhere {
@@ -126,7 +125,7 @@ func (s *Store) openFolder(ctx context.Context, dir string, v plugin.Values) (er
 	}
 	s.db = db
 	if !s.o.Elsewhere {
-		if err := folder.Sync(dir); err != nil { // it may have new files
+		if err := folder.Sync(dir); err != nil { // Open may have created files
 			return asKind(err, "storage.Configure", "The data folder %s cannot be used.", dir)
 		}
 	}
@@ -135,7 +134,7 @@ func (s *Store) openFolder(ctx context.Context, dir string, v plugin.Values) (er
 	return s.change(func(w Writer) error { return s.start(w, dir) })
 }
 
-// closeFolder is the reverse of openFolder, however far that came.
+// closeFolder undoes openFolder, even if that failed partway.
 func (s *Store) closeFolder() (err error) {
 	if s.db != nil {
 		err = s.db.Close()
@@ -147,7 +146,7 @@ func (s *Store) closeFolder() (err error) {
 	return err
 }
 
-// asKind gives an error a kind, if it has none.
+// asKind wraps err as errs.Unavailable, unless it is nil or already has a kind.
 func asKind(err error, op, format string, args ...any) error {
 	if _, ok := errors.AsType[*errs.Error](err); ok || err == nil {
 		return err
@@ -155,7 +154,7 @@ func asKind(err error, op, format string, args ...any) error {
 	return errs.Wrap(errs.Unavailable, op, err, format, args...)
 }
 
-// start reads whose database it is, and raises the boot number.
+// start checks the format and the owner of the database, and increments the boot number.
 func (s *Store) start(w Writer, dir string) error {
 	m, err := readMeta(w)
 	if err != nil {
@@ -166,7 +165,8 @@ func (s *Store) start(w Writer, dir string) error {
 	case err != nil:
 		return err
 	case m[metaFormat] != 0 && m[metaFormat] != formatVersion: // a new database has no format yet
-		return errs.New(errs.Invalid, "", "The database in %s has format %d; this program knows format %d.", dir, m[metaFormat], formatVersion)
+		return errs.New(errs.Invalid, "", "The database in %s has format %d; this program knows format %d.",
+			dir, m[metaFormat], formatVersion)
 	case station != nil && string(station) != string(s.station):
 		return errs.New(errs.Invalid, "", "The data folder %s belongs to station %q, not to station %q.", dir, station, s.station)
 	}
@@ -176,7 +176,7 @@ func (s *Store) start(w Writer, dir string) error {
 	return w.Put(key(metaTable, "station"), []byte(s.station))
 }
 
-// enter begins a call; leave ends it.
+// enter starts a call, or fails if the store is not open. After it succeeds, the caller must call leave.
 func (s *Store) enter() error {
 	s.lifecycle.RLock()
 	if s.db != nil && !s.dead.Load() {
@@ -188,7 +188,7 @@ func (s *Store) enter() error {
 
 func (s *Store) leave() { s.lifecycle.RUnlock() }
 
-// serves says why the store does not serve.
+// serves returns an error if the store is not accepting calls.
 func (s *Store) serves() error {
 	err := s.enter()
 	if err == nil {
@@ -197,7 +197,7 @@ func (s *Store) serves() error {
 	return err
 }
 
-// view reads within a call of its own.
+// view runs f in a read transaction, between enter and leave.
 func (s *Store) view(f func(Reader) error) error {
 	if err := s.enter(); err != nil {
 		return err
@@ -206,7 +206,7 @@ func (s *Store) view(f func(Reader) error) error {
 	return asKind(s.db.View(f), "kv.View", "The database cannot be read.")
 }
 
-// update writes within a call of its own.
+// update runs f in a write transaction, between enter and leave.
 func (s *Store) update(f func(Writer) error) error {
 	if err := s.enter(); err != nil {
 		return err
@@ -217,11 +217,10 @@ func (s *Store) update(f func(Writer) error) error {
 	return s.change(f)
 }
 
-// change is an Update, with write held. An error of f, or of kind
-// errs.Unavailable, means that nothing was kept; after any other the store ends.
-// Health is that of the last one: a database that cannot be changed is not well.
+// change runs f in DB.Update and records the outcome for Health. The caller holds s.write. An error from f, or one of
+// kind errs.Unavailable, means that nothing was written. Any other error stops the store.
 func (s *Store) change(f func(Writer) error) error {
-	if s.dead.Load() { // the process may take a moment to end
+	if s.dead.Load() { // the process may not have exited yet
 		return errs.New(errs.Unavailable, "", "The storage is not open.")
 	}
 	var inner error
@@ -252,11 +251,11 @@ func (s *Store) change(f func(Writer) error) error {
 	return err
 }
 
-// probe writes what is there already, durably, where the last change failed: a station that says
-// that it is not well is sent none by which it would learn that it is again.
+// probe rewrites the metadata if the last change failed, to detect recovery. An unhealthy station receives no writes,
+// so it would not notice otherwise.
 func (s *Store) probe() {
 	if s.sick.Load() != nil {
-		_ = s.update(func(w Writer) error { return s.meta.put(w, &meta{}) }) // Health says what it gives
+		_ = s.update(func(w Writer) error { return s.meta.put(w, &meta{}) }) // Health reports the outcome
 	}
 }
 
@@ -269,7 +268,7 @@ func (s *Store) failStop(err error) {
 
 func (s *Store) unwell(problem string) { s.sick.Store(&problem) }
 
-// Health implements plugin.Plugin. It reads memory alone.
+// Health implements plugin.Plugin. It does not access the database.
 func (s *Store) Health(context.Context) plugin.Health {
 	if p := s.sick.Load(); p != nil {
 		return plugin.Health{Problem: *p}
@@ -277,17 +276,17 @@ func (s *Store) Health(context.Context) plugin.Health {
 	return plugin.Health{OK: true}
 }
 
-// Metrics implements plugin.Plugin. It reads memory alone.
+// Metrics implements plugin.Plugin. It does not access the database.
 func (s *Store) Metrics(context.Context) []plugin.Metric {
 	return []plugin.Metric{s.changes.Metric("transaction_duration_seconds", "Duration of write transactions, until they are durable.")}
 }
 
-// Close closes the database, once the calls that run have ended.
+// Close waits for running calls to finish and closes the database.
 func (s *Store) Close(context.Context) error {
 	s.sweeper.stop()
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
-	s.configured = true // also where it was not: a store that is closed stays so
+	s.configured = true // a closed store cannot be configured, even if it never was
 	if s.db == nil {
 		return nil
 	}

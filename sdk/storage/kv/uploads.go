@@ -13,9 +13,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// upload is bytes that WriteFile has staged. Their space is pinned, and garbage: what no commit has
-// named is gone when the store ends. None is taken out of Store.uploads but with Store.write held, so
-// that a Commit can rely on them.
+// upload is content that WriteFile has staged. Its space is pinned but marked as garbage, so an unused upload does not
+// outlive the store. Uploads are removed from Store.uploads only while Store.write is held, so that they cannot
+// disappear during a Commit.
 type upload struct {
 	storage.Upload
 	object  id.Object
@@ -26,14 +26,14 @@ type upload struct {
 
 func (u *upload) expired(now time.Time) bool { return now.Sub(u.since) >= storage.UploadTTL }
 
-// upload gives an upload that is there.
+// upload looks up an upload by ID.
 func (s *Store) upload(name string) (upload, bool) {
 	v, ok := s.uploads.Load(name)
 	one, _ := v.(upload)
 	return one, ok
 }
 
-// checkUploads says why the uploads that a commit names cannot be used. Errors: errs.Invalid.
+// checkUploads returns an error if c refers to an upload that it cannot use. Errors: errs.Invalid.
 func (s *Store) checkUploads(c *storage.Commit, used map[string]bool, now time.Time) error {
 	for i := range c.Files {
 		f := &c.Files[i]
@@ -45,13 +45,14 @@ func (s *Store) checkUploads(c *storage.Commit, used map[string]bool, now time.T
 			ok = ok && other.Upload != f.Upload
 		}
 		if !ok || used[f.Upload] || one.object != c.Object || one.expired(now) || one.Size != f.Size || one.Hash != f.Hash {
-			return errs.New(errs.Invalid, "no_upload", "There is no upload %q of object %q with the size and the hash of file %q.", f.Upload, c.Object, f.Name)
+			return errs.New(errs.Invalid, "no_upload",
+				"There is no upload %q of object %q with the size and the hash of file %q.", f.Upload, c.Object, f.Name)
 		}
 	}
 	return nil
 }
 
-// forgetUpload takes an upload out that a commit has used, or that nobody will use.
+// forgetUpload removes and unpins an upload that was committed or abandoned.
 func (s *Store) forgetUpload(name string) {
 	if one, ok := s.upload(name); ok {
 		s.uploads.Delete(name)
@@ -59,7 +60,7 @@ func (s *Store) forgetUpload(name string) {
 	}
 }
 
-// expire takes out the uploads that are too old.
+// expire removes the uploads that are older than storage.UploadTTL.
 func (s *Store) expire() {
 	s.write.Lock()
 	defer s.write.Unlock()
@@ -76,7 +77,7 @@ func (s *Store) WriteFile(ctx context.Context, object id.Object, r io.Reader) (s
 	if _, err := id.ParseObject(string(object)); err != nil {
 		return storage.Upload{}, err
 	}
-	if err := s.serves(); err != nil { // before a byte is read
+	if err := s.serves(); err != nil { // fail before reading from r
 		return storage.Upload{}, err
 	}
 	t := &pieces{s: s, ctx: ctx, op: "storage.WriteFile"}
@@ -112,7 +113,7 @@ func (s *Store) DropUpload(_ context.Context, object id.Object, name string) err
 // ReadUpload implements storage.Storage.
 func (s *Store) ReadUpload(ctx context.Context, object id.Object, name string) (storage.Upload, io.ReadCloser, error) {
 	var one upload
-	release, err := s.find(func(Reader) ([]uint64, error) { // its space is there as long as it is
+	release, err := s.find(func(Reader) ([]uint64, error) { // the space exists as long as the upload does
 		var ok bool
 		if one, ok = s.upload(name); !ok || one.object != object || one.expired(time.Now()) {
 			return nil, errs.New(errs.NotFound, "no_upload", "There is no upload %q of object %q.", name, object)
@@ -125,14 +126,14 @@ func (s *Store) ReadUpload(ctx context.Context, object id.Object, name string) (
 	return one.Upload, s.read(ctx, content{object: object, space: one.space, size: one.Size, want: one.Hash, release: release}), nil
 }
 
-// pieces writes what is too large for one transaction into spaces that nobody
-// finds yet, a few rows in each.
+// pieces writes data that is too large for one transaction. It writes batches of rows to spaces that readers cannot
+// find yet.
 type pieces struct {
 	s   *Store
 	ctx context.Context
 	op  string
 
-	space   uint64 // of all of it: pinned, and garbage until a transaction says otherwise
+	space   uint64 // top-level space; pinned, and marked as garbage until a transaction puts it to use
 	release func()
 	rows    []row
 	size    int
@@ -140,14 +141,14 @@ type pieces struct {
 
 type row struct{ key, value []byte }
 
-// create makes the space.
+// create allocates and pins the space, and queues its garbage marker.
 func (p *pieces) create() {
 	p.space = p.s.reserve()
 	p.release = p.s.pin(p.space)
 	p.rows = []row{{garbageKey(p.space), []byte("1")}}
 }
 
-// reserve gives the number of a new space. It is durable with the first row of it.
+// reserve allocates a space number. The allocation becomes durable with the first row of the space.
 func (s *Store) reserve() uint64 {
 	s.write.Lock()
 	defer s.write.Unlock()
@@ -155,7 +156,7 @@ func (s *Store) reserve() uint64 {
 	return s.meta[metaNext]
 }
 
-// put adds a row.
+// put queues a row, and flushes the batch if it is full.
 func (p *pieces) put(key, value []byte) error {
 	p.rows = append(p.rows, row{key, value})
 	p.size += len(key) + len(value)
@@ -165,7 +166,7 @@ func (p *pieces) put(key, value []byte) error {
 	return p.flush()
 }
 
-// flush writes the rows that there are, durably.
+// flush durably writes the queued rows.
 func (p *pieces) flush() error {
 	if err := p.ctx.Err(); err != nil {
 		return errs.Wrap(errs.Unavailable, p.op, err, "The data was given up before its end.")
@@ -186,13 +187,13 @@ func (p *pieces) flush() error {
 	return nil
 }
 
-// giveUp leaves what was written to the sweeper.
+// giveUp abandons the written rows to the sweeper.
 func (p *pieces) giveUp() {
 	p.release()
 	p.s.sweeper.wake()
 }
 
-// bytes writes the bytes that r gives into a space, and says how many there were.
+// bytes copies r into a space, and returns the size and hash of the content.
 func (p *pieces) bytes(space uint64, r io.Reader) (size int64, hash string, err error) {
 	sum := sha256.New()
 	for n := uint64(0); ; n++ {
@@ -202,7 +203,7 @@ func (p *pieces) bytes(space uint64, r io.Reader) (size int64, hash string, err 
 			return 0, "", err
 		}
 		if got > 0 {
-			_, _ = sum.Write(b[:got]) // a hash takes every byte
+			_, _ = sum.Write(b[:got]) // never fails
 			size += int64(got)
 			if err := p.put(chunkKey(space, n), b[:got]); err != nil {
 				return 0, "", err
