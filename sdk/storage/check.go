@@ -11,42 +11,45 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// MaxKey is the most bytes of a key.
+// MaxKey is the maximum length of a state key in bytes.
 const MaxKey = 512
 
-// Tip is the end of an object's history: what its next commit has to follow. The
-// zero value is that of an object without a commit.
+// Tip is the end of an object's history, which the next commit must follow. The zero value represents an object with no
+// commit.
 type Tip struct {
 	Incarnation uint64
 	Sequence    uint64
 	Position    uint64
-	Head        uint64 // number of the newest source version, also where an earlier incarnation has it
+	Head        uint64 // number of the newest source version, even if it belongs to an earlier incarnation
 }
 
-// Check says why a commit does not follow; failed says that an earlier commit
-// of the object in the same batch was not stored. What CheckCommit says is said
-// before. Errors: errs.StaleEpoch, errs.OutOfSequence, errs.Invalid.
+// Check returns an error if c cannot follow t. Set failed if an earlier commit of the same object in the batch was not
+// stored. Call CheckCommit first, because its errors take precedence. Errors: errs.StaleEpoch, errs.OutOfSequence,
+// errs.Invalid.
 func (t *Tip) Check(c *Commit, failed bool) error {
 	switch {
 	case c.Incarnation < t.Incarnation:
-		return errs.New(errs.StaleEpoch, "", "Object %q is in incarnation %d; the change is of incarnation %d.", c.Object, t.Incarnation, c.Incarnation)
+		return errs.New(errs.StaleEpoch, "", "Object %q is in incarnation %d; the change is of incarnation %d.",
+			c.Object, t.Incarnation, c.Incarnation)
 	case c.Incarnation == t.Incarnation && c.Position < t.Position:
 		return errs.New(errs.StaleEpoch, "", "Object %q is at position %d; the change is of position %d.", c.Object, t.Position, c.Position)
 	case failed:
 		return errs.New(errs.OutOfSequence, "", "An earlier change of object %q was not stored.", c.Object)
 	case c.Sequence != t.Sequence+1:
 		return errs.New(errs.OutOfSequence, "", "The next sequence of object %q is %d, not %d.", c.Object, t.Sequence+1, c.Sequence)
-	case c.Version != nil && c.Version.Number <= t.Head && c.Incarnation == t.Incarnation: // in a cluster some may have come and gone while this station was away
-		return errs.New(errs.Invalid, "", "The newest version of object %q is %d, which %d cannot follow.", c.Object, t.Head, c.Version.Number)
+	case c.Version != nil && c.Version.Number <= t.Head && c.Incarnation == t.Incarnation:
+		// Gaps are allowed: in a cluster, versions may have been created and removed while this station was offline.
+		return errs.New(errs.Invalid, "", "The newest version of object %q is %d, which %d cannot follow.",
+			c.Object, t.Head, c.Version.Number)
 	case c.Working > t.Head && (c.Version == nil || c.Working != c.Version.Number):
 		return errs.New(errs.Invalid, "", "The script file of object %q cannot hold version %d: there is none.", c.Object, c.Working)
 	}
 	return nil
 }
 
-// CheckCommit is the part of a commit's validity that does not depend on what
-// is stored. The kernel has checked ids and values before; a store that wrote what
-// it cannot read again would lose it. Errors: errs.Invalid.
+// CheckCommit performs the checks on a commit that do not depend on stored data. The kernel has already validated IDs
+// and values, but a store must check again: it would lose any data that it writes and cannot read back. Errors:
+// errs.Invalid.
 func CheckCommit(c *Commit) error {
 	if _, err := id.ParseObject(string(c.Object)); err != nil {
 		return err
@@ -129,7 +132,7 @@ func checkFiles(c *Commit) error {
 	return nil
 }
 
-// twice reports whether two of n names are the same.
+// twice reports whether there is a duplicate among n names.
 func twice(n int, name func(i int) string) bool {
 	if n <= 8 {
 		for i := range n {
@@ -158,7 +161,7 @@ func validYear(t time.Time) bool {
 	return y >= 0 && y <= 9999
 }
 
-// CheckLimit says why a number is no Limit of a query. Errors: errs.Invalid.
+// CheckLimit validates the Limit of a query. Errors: errs.Invalid.
 func CheckLimit(n int) error {
 	if n < 1 || n > MaxPage {
 		return errs.New(errs.Invalid, "bad_limit", "A limit is 1 to %d, not %d.", MaxPage, n)

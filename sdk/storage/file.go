@@ -11,15 +11,14 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// The most bytes of a file's name and of its media type.
+// Maximum lengths of a file name and a media type, in bytes.
 const (
 	MaxFileName  = 200
 	MaxMediaType = 255
 )
 
-// CheckFileName says why a text is no name of a file: it is not 1 to MaxFileName
-// bytes of UTF-8, has a backslash or a control character, or one of its parts,
-// which slashes separate, is empty, "." or "..". Errors: errs.Invalid.
+// CheckFileName validates a file name. It must be 1 to MaxFileName bytes of UTF-8 without backslashes or control
+// characters, and no slash-separated element may be empty, "." or "..". Errors: errs.Invalid.
 func CheckFileName(name string) error {
 	why := ""
 	switch {
@@ -41,8 +40,7 @@ func CheckFileName(name string) error {
 	return errs.New(errs.Invalid, "bad_file_name", "%q is not a file's name: %s.", name, why)
 }
 
-// CheckMediaType says why a text is no media type that a store keeps: it is not
-// at most MaxMediaType bytes of printable ASCII. Errors: errs.Invalid.
+// CheckMediaType checks that t is at most MaxMediaType bytes of printable ASCII. Errors: errs.Invalid.
 func CheckMediaType(t string) error {
 	if len(t) <= MaxMediaType && !strings.ContainsFunc(t, func(r rune) bool { return r < ' ' || r > '~' }) {
 		return nil
@@ -50,8 +48,7 @@ func CheckMediaType(t string) error {
 	return errs.New(errs.Invalid, "bad_media_type", "A media type is at most %d bytes of printable ASCII.", MaxMediaType)
 }
 
-// CheckFile says why a store does not take a file, or a tombstone of one.
-// Errors: errs.Invalid.
+// CheckFile validates the metadata of a file or tombstone. Errors: errs.Invalid.
 func CheckFile(f *File) error {
 	if err := CheckFileName(f.Name); err != nil {
 		return err
@@ -77,9 +74,9 @@ func isHash(s string) bool {
 	return err == nil && len(b) == 32 && s == strings.ToLower(s)
 }
 
-// ReadChunk fills b from r as far as r goes, and says whether that was its end.
-// Only io.EOF itself is an end: io.ErrUnexpectedEOF, or an error that wraps one
-// of the two, is how a reader says that it was cut off.
+// ReadChunk reads from r until b is full or r ends, and reports whether r ended. Only io.EOF itself counts as the end.
+// io.ErrUnexpectedEOF, or an error that wraps either of the two, means that the stream was truncated and is returned as
+// an error.
 func ReadChunk(r io.Reader, b []byte) (n int, end bool, err error) {
 	for idle := 0; n < len(b); {
 		m, err := r.Read(b[n:])

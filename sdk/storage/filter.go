@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// CheckLogs says why a query of a log is none, whatever is stored. Errors: errs.Invalid.
+// CheckLogs performs the checks on a log query that do not depend on stored data. Errors: errs.Invalid.
 func CheckLogs(q *LogsQuery) error {
 	if err := CheckLimit(q.Limit); err != nil {
 		return err
@@ -34,26 +34,25 @@ func CheckLogs(q *LogsQuery) error {
 	return nil
 }
 
-// LogFilter says which entries of a range a query asks for: its Levels, Text and
-// Fields. It is for one goroutine.
+// LogFilter matches entries against the Levels, Text and Fields of a query. It is not safe for concurrent use.
 type LogFilter struct {
 	levels []Level
-	text   []byte // in lower case
+	text   []byte // lowercased
 	fields []FieldFilter
 	buf    []byte
 }
 
-// NewLogFilter gives the filter of a query.
+// NewLogFilter returns the filter for q.
 func NewLogFilter(q *LogsQuery) *LogFilter {
 	return &LogFilter{levels: q.Levels, text: appendLower(nil, []byte(q.Text)), fields: q.Fields}
 }
 
-// TakesLevel reports whether entries of a level are asked for.
+// TakesLevel reports whether the query includes entries of level l.
 func (f *LogFilter) TakesLevel(l Level) bool {
 	return len(f.levels) == 0 || slices.Contains(f.levels, l)
 }
 
-// Takes reports whether the entry is asked for.
+// Takes reports whether e matches the query.
 func (f *LogFilter) Takes(e *Entry) bool {
 	if !f.TakesLevel(e.Level) {
 		return false
@@ -67,7 +66,7 @@ func (f *LogFilter) Takes(e *Entry) bool {
 	}
 	var values map[string]json.RawMessage
 	if json.Unmarshal(e.Fields, &values) != nil {
-		return false // it is JSON, or it would not have been stored
+		return false // not expected: fields are validated before they are stored
 	}
 	for _, w := range f.fields {
 		if v, ok := values[w.Name]; !ok || fieldText(v) != w.Value {
@@ -85,8 +84,7 @@ func (f *LogFilter) contains(s []byte) bool {
 	return bytes.Contains(f.buf, f.text)
 }
 
-// fieldText is the text of a field: what a string says, of any other value its
-// compact JSON.
+// fieldText returns the content of a JSON string, or the compact JSON of any other value.
 func fieldText(v json.RawMessage) string {
 	switch v[0] {
 	case '"':
@@ -103,7 +101,7 @@ func fieldText(v json.RawMessage) string {
 	return strings.TrimSpace(string(v))
 }
 
-// appendLower appends s in lower case; bytes that are not UTF-8 stay.
+// appendLower appends s to b in lowercase. Bytes that are not valid UTF-8 are copied unchanged.
 func appendLower(b, s []byte) []byte {
 	for i := 0; i < len(s); {
 		c := s[i]

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// MediaType gives the media type that the ending of a file's name stands for, and "" where it stands
-// for none that is listed here. What package mime knows differs from one machine to the next.
+// MediaType returns the media type for a file name's extension, or "" if the extension is unknown. It uses a fixed
+// table because the results of package mime vary between machines.
 func MediaType(name string) string { return mediaTypes[strings.ToLower(path.Ext(name))] }
 
 var mediaTypes = map[string]string{
