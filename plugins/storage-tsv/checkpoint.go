@@ -10,8 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// checkpoint makes durable all that has been flushed, says so in
-// objects.tsv, and only then drops the sealed segments.
+// checkpoint syncs all flushed data, records that in objects.tsv, and only then removes the sealed segments.
 func (s *Store) checkpoint(sealed []uint64) error {
 	if err := s.syncDamaged(); err != nil {
 		return err
@@ -37,8 +36,7 @@ func (s *Store) checkpoint(sealed []uint64) error {
 	return s.tidyLogs(covered)
 }
 
-// syncTouched syncs what the flusher wrote, then the directories that hold new
-// names or have lost some, then their parents.
+// syncTouched syncs the files that the flusher wrote, then the directories whose entries changed, then their parents.
 func (s *Store) syncTouched() error {
 	if len(s.flusher.touched) > s.syncAllAbove {
 		if err := s.fs.SyncAll(); !errors.Is(err, errors.ErrUnsupported) {
@@ -71,8 +69,8 @@ func (s *Store) syncTouched() error {
 	return nil
 }
 
-// syncTable syncs one of an object's tables. One that has become unusable since
-// it was written is quarantined, lest no checkpoint succeeds any more.
+// syncTable syncs one of an object's tables. If the table has become unusable since it was written, syncTable
+// quarantines it, because otherwise every later checkpoint would fail.
 func (s *Store) syncTable(o *object, k kind) error {
 	o.files.Lock()
 	defer o.files.Unlock()
@@ -84,8 +82,8 @@ func (s *Store) syncTable(o *object, k kind) error {
 	return err
 }
 
-// writeRows brings objects.tsv up to date: by appending, or, where half of its
-// lines would be stale, by rewriting it.
+// writeRows appends the rows of the touched objects to objects.tsv. It rewrites the file instead if more than half of
+// the lines would be stale.
 func (s *Store) writeRows() error {
 	if len(s.flusher.touched) == 0 {
 		return nil
@@ -132,8 +130,8 @@ func (s *Store) rewriteRows() error {
 	return nil
 }
 
-// dropSegments removes sealed segments. One that a power cut brings back holds nothing new, and
-// is gone for good when the next one gets its name.
+// dropSegments removes sealed segments without syncing the directory. A segment that reappears after a power cut holds
+// nothing new, and the removal becomes durable when the next segment is created.
 func (s *Store) dropSegments(sealed []uint64) error {
 	for _, n := range sealed {
 		if err := vfs.UnlessMissing(s.fs.Remove(journal.Name(n))); err != nil {

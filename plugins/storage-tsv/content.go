@@ -17,12 +17,11 @@ import (
 
 const (
 	indexFile  = "index.tsv"
-	indexSmall = 50 << 10 // bytes up to which an index is never rewritten
+	indexSmall = 50 << 10 // an index up to this size is never rewritten
 )
 
-// diskName gives the file that holds a file's bytes: its own name, with a backslash, which no
-// name has, for each slash, and with a % before it where the store has a use for that name. No
-// two names give the same one.
+// diskName returns the on-disk name of an object's file. Slashes become backslashes, which file names cannot contain,
+// and names that the store reserves get a % prefix. Distinct names never collide.
 func diskName(name string) string {
 	name = strings.ReplaceAll(name, "/", `\`)
 	if name[0] == '%' || name[0] == '.' || name == indexFile || strings.HasSuffix(name, ".tmp") {
@@ -33,7 +32,7 @@ func diskName(name string) string {
 
 func (o *object) filePath(name string) string { return fileKind.dir(o.id) + "/" + diskName(name) }
 
-// newestFiles gives the newest change of each name, and the uploads of the others.
+// newestFiles returns the newest change of each file, and the upload IDs of the changes that they supersede.
 func newestFiles(pending []change) (newest []*storage.FileChange, superseded []string) {
 	seen := map[string]bool{}
 	for i := len(pending) - 1; i >= 0; i-- {
@@ -52,9 +51,8 @@ func newestFiles(pending []change) (newest []*storage.FileChange, superseded []s
 	return newest, superseded
 }
 
-// flushFiles gives the newest upload of each name its name, removes what was
-// deleted or superseded, and appends the lines of the index. All of it may be
-// done again: after a failure, and after a crash in any state between.
+// flushFiles renames the newest upload of each file into place, removes deleted files and superseded uploads, and
+// appends to the index. It is idempotent, so it can be rerun after a failure or a crash at any point.
 func (s *Store) flushFiles(o *object, pending []change) error {
 	newest, superseded := newestFiles(pending)
 	if len(newest) == 0 {
@@ -93,15 +91,14 @@ func (s *Store) flushFiles(o *object, pending []change) error {
 	if _, ok := errors.AsType[vfs.SyncError](err); ok || err == nil {
 		return err
 	}
-	// What was flushed is there. A later change tries this again.
+	// The flush itself succeeded. A later change retries the rewrite.
 	s.log.Warn("an index could not be rewritten", "file", o.table(fileKind).name, "error", err)
 	return nil
 }
 
-// placeFile renames an upload to the file's name. Where the upload is not there
-// the process before has renamed it: only a later change of the name could have
-// put other bytes there, and that one would be the newest. The size is compared
-// because it costs nothing; whoever reads the file compares the hash.
+// placeFile renames an upload to its final name. If the upload is missing, the previous process already renamed it:
+// only a later change could have put other content there, and f is the newest change. placeFile checks only the size,
+// which is cheap. Readers verify the hash.
 func (s *Store) placeFile(o *object, f *storage.FileChange) error {
 	from, to := uploadPath(o.id, f.Upload), o.filePath(f.Name)
 	err := s.retryAfterQuarantine(o, to, &o.touched[fileKind], func() error { return vfs.UnlessMissing(s.fs.Rename(from, to)) })
@@ -124,21 +121,20 @@ func (s *Store) placeFile(o *object, f *storage.FileChange) error {
 	return err
 }
 
-// badContent reports a file whose bytes are not those of which a line in a table names the hash, once.
+// badContent reports, once per file, that the content does not match the size or hash recorded in its table.
 func (s *Store) badContent(o *object, k kind, name, why string) {
 	if report, _ := s.damage.note(name, 0); report {
 		s.log.Warn("damage: a file is not what was stored", "file", name, "index", o.table(k).name, "why", why)
 	}
 }
 
-// tidyIndex rewrites an index, sorted and without what is stale, when it has doubled.
-// Lines that cannot be read stay.
+// tidyIndex compacts and sorts an index once it has doubled in size. It preserves unreadable lines.
 func (s *Store) tidyIndex(o *object) error {
 	size := o.touched[fileKind].size
 	if size <= max(o.indexed, indexSmall) {
 		return nil
 	}
-	o.indexed = 2 * size // also where this fails
+	o.indexed = 2 * size // back off even if the rewrite fails
 	t := o.table(fileKind)
 	b := []byte(t.header)
 	t.left = func(_ io.ReaderAt, _ int64, line []byte) error {
@@ -159,7 +155,7 @@ func (s *Store) tidyIndex(o *object) error {
 	return vfs.Replace(s.fs, t.name, b, false)
 }
 
-// eachFile calls use with the lines of an object's index, if there is one, in order.
+// eachFile calls use for each line of an object's index, in file order. A missing index is not an error.
 func (s *Store) eachFile(index table, use func(storage.File)) error {
 	return vfs.UnlessMissing(s.eachRow(index, false, func(r row) (bool, error) {
 		g, ok := text.ParseFile(r.cols)
@@ -170,9 +166,9 @@ func (s *Store) eachFile(index table, use func(storage.File)) error {
 	}))
 }
 
-// wipe drops the files of an older incarnation, and nothing that the store has
-// not made. Readers that have opened them read on. Older are the changes of such
-// an incarnation that were not flushed, pending those of the present one.
+// wipe removes the files of an older incarnation. It only removes files that the store created, and readers that have
+// them open are unaffected. older holds the unflushed changes of older incarnations, and pending those of the current
+// one.
 func (s *Store) wipe(o *object, older, pending []change) error {
 	for k := range fileKind {
 		names, err := s.fs.ReadDir(k.dir(o.id))
@@ -192,7 +188,7 @@ func (s *Store) wipe(o *object, older, pending []change) error {
 	return s.wipeFiles(o, older, pending)
 }
 
-// drop removes a file if it is there. What cannot be removed is quarantined.
+// drop removes a file if it exists. A file that cannot be removed is quarantined.
 func (s *Store) drop(o *object, name string, t *mark) error {
 	err := s.fs.Remove(name)
 	switch {
@@ -208,16 +204,14 @@ func (s *Store) drop(o *object, name string, t *mark) error {
 	return nil
 }
 
-// wipeFiles drops the files of an older incarnation: those that the index names
-// or that a commit named that was not flushed, and the uploads of such
-// commits. A name that the present incarnation sets stays: its upload is about to take
-// the place or, where a start replays what had been flushed, wipe and all, has taken
-// it, and these bytes are the only copy.
+// wipeFiles removes the uploaded files of an older incarnation: those named by the index or by an unflushed commit, and
+// the uploads of such commits. It keeps any name that the current incarnation sets. Either the new upload is about to
+// replace that file, or this is a replay of a completed flush and the file is the only copy of the upload.
 func (s *Store) wipeFiles(o *object, older, pending []change) error {
 	index := o.table(fileKind)
 	paths := map[string]bool{}
 	err := s.eachFile(index, func(g storage.File) { paths[o.filePath(g.Name)] = true })
-	if err != nil && !ofFile(err) { // drop quarantines what cannot be used
+	if err != nil && !ofFile(err) { // drop quarantines an unusable index below
 		return err
 	}
 	for i := range older {
@@ -240,8 +234,8 @@ func (s *Store) wipeFiles(o *object, older, pending []change) error {
 		}
 	}
 	if len(paths) > 0 {
-		// The index is what names them: it goes once they are gone for good, also
-		// where an attempt before has removed them.
+		// Only the index lists these files, so their removal must be durable before the index is removed. That applies
+		// even if an earlier attempt removed them.
 		if err := vfs.UnlessMissing(s.fs.SyncDir(fileKind.dir(o.id))); err != nil {
 			return err
 		}
@@ -257,10 +251,9 @@ func (s *Store) wipeFiles(o *object, older, pending []change) error {
 	return nil
 }
 
-// keepUploads is for a start whose journal is damaged: a line that is lost may
-// have named an upload, which nothing else holds. All that no commit names are
-// moved to damaged/, where they would otherwise be removed. That folder is there,
-// durably: the copy of the damaged line is in it.
+// keepUploads is called at startup if the journal is damaged. A lost line may have referred to an upload that has no
+// other copy, so all unreferenced uploads are moved to damaged/ instead of being removed. That folder is already
+// durable, because it holds the copy of the damaged line.
 func (s *Store) keepUploads() error {
 	names, err := s.fs.ReadDir("files")
 	if err != nil {
@@ -273,7 +266,7 @@ func (s *Store) keepUploads() error {
 		}
 		left, err := s.leftUploads(name)
 		if ofFile(err) {
-			continue // something else than a folder
+			continue // not a directory
 		} else if err != nil {
 			return err
 		}
@@ -283,7 +276,8 @@ func (s *Store) keepUploads() error {
 				return err
 			}
 			s.damage.unsynced.Store(true)
-			s.log.Warn("damage: an upload that no readable commit names is kept, since one that is damaged may have named it", "file", from, "moved_to", to)
+			s.log.Warn("damage: an upload that no readable commit names is kept, since one that is damaged may have named it",
+				"file", from, "moved_to", to)
 		}
 	}
 	return s.syncDamaged()

@@ -17,31 +17,30 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// maxReports is how many bad lines of one file are reported one by one. A log
-// that was damaged as a whole must not fill the station's own log, and memory.
+// maxReports limits how many bad lines are reported per file, so that a badly damaged file cannot flood the station's
+// log or exhaust memory.
 const maxReports = 100
 
-// cheapCount is how far into a file a line is counted to. Further on its offset
-// alone is reported: a bad line must not cost a pass over a long log.
+// cheapCount is the largest offset for which a report includes the line number. Counting lines beyond it would cost a
+// scan of a long log for each bad line.
 const cheapCount = 4 << 20
 
-// damage remembers what has been reported, so that reading the same bad line
-// again does not report it again.
+// damage tracks reported damage, so that each bad line is reported only once.
 type damage struct {
 	mu    sync.Mutex
-	seen  map[string]map[int64]bool // by file: where the lines begin, maxReports and one more at most
-	lines atomic.Int64              // reported
+	seen  map[string]map[int64]bool // offsets of bad lines by file, at most maxReports+1 each
+	lines atomic.Int64              // number of bad lines reported
 
-	copies   sync.Mutex  // orders the writes of damaged/lines.tsv
-	unsynced atomic.Bool // damaged/ has been given names that are not durable yet
+	copies   sync.Mutex  // serializes writes to damaged/lines.tsv
+	unsynced atomic.Bool // damaged/ has entries that are not durable yet
 
-	edited atomic.Int64 // lines without checksum that were read; for the start-up report
+	edited atomic.Int64 // number of lines read without a checksum, for the startup summary
 }
 
 func (d *damage) count() int { return int(d.lines.Load()) }
 
-// note counts a bad line unless it is known. Report says that it is to be
-// reported, more that it is the first one too many of its file.
+// note records a bad line unless it is already known. report is true if the caller should report the line. more is true
+// for the first line that exceeds maxReports in its file.
 func (d *damage) note(name string, at int64) (report, more bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -59,15 +58,14 @@ func (d *damage) note(name string, at int64) (report, more bool) {
 	return !more, more
 }
 
-// forget is for a file that was replaced: what was noted of its lines is of others.
+// forget discards the recorded offsets of a file that has been replaced.
 func (d *damage) forget(name string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	delete(d.seen, name)
 }
 
-// leaveOut reports a line that cannot be read, once. It stays in its file f. Of one
-// file's lines the first maxReports are reported.
+// leaveOut reports an unreadable line once, up to maxReports lines per file. The line stays in f.
 func (s *Store) leaveOut(name string, f io.ReaderAt, at int64, raw []byte, how text.Verdict) {
 	report, more := s.damage.note(name, at)
 	if more {
@@ -82,7 +80,7 @@ func (s *Store) leaveOut(name string, f io.ReaderAt, at int64, raw []byte, how t
 	}
 }
 
-// whereabouts says where a line stands, for the log.
+// whereabouts returns log attributes that locate a line.
 func whereabouts(name string, f io.ReaderAt, at int64) []any {
 	if at > cheapCount {
 		return []any{"file", name, "offset", at}
@@ -92,9 +90,9 @@ func whereabouts(name string, f io.ReaderAt, at int64) []any {
 
 const damagedHeader = "time\tfile\toffset\tline\twhy\ttext\tcrc\n"
 
-// quarantineBytes reports bytes that are about to be cut off or dropped, and copies them to
-// damaged/lines.tsv, durably. Where it gives an error they must stay where they are: it
-// would be the only copy. A failed fsync is a vfs.SyncError.
+// quarantineBytes reports bytes that are about to be discarded and durably copies them to damaged/lines.tsv. If it
+// returns an error, the caller must leave the bytes in place, since there is no copy. A failed fsync is returned as a
+// vfs.SyncError.
 func (s *Store) quarantineBytes(name string, f io.ReaderAt, at int64, raw []byte, why string) error {
 	s.damage.lines.Add(1)
 	where := whereabouts(name, f, at)
@@ -143,12 +141,12 @@ func (s *Store) keepCopy(line []byte) error {
 	return s.fs.SyncDir(".")
 }
 
-// ofFile reports whether an error lies in the file that was used: a directory
-// stands under its name, a sector is bad. A full disk or too many open files would
-// fail any other file as well. Rights that are missing are no damage: the content
-// is whole, and an object that went on without it would answer from a state that
-// is not its own. The file stays where it is until somebody repairs its rights, and
-// each attempt says which file it is.
+// ofFile reports whether err is specific to one file, such as a bad sector or a directory in the file's place. Errors
+// such as a full disk or too many open files are not, since they would affect any file.
+//
+// Permission errors do not count either. The content is intact, and an object that continued without it would serve the
+// wrong state. The file stays in place until the operator fixes its permissions, and each failed attempt names the
+// file.
 func ofFile(err error) bool {
 	if _, ok := errors.AsType[vfs.SyncError](err); ok || err == nil {
 		return false
@@ -158,8 +156,9 @@ func ofFile(err error) bool {
 	}, func(general syscall.Errno) bool { return errors.Is(err, general) })
 }
 
-// retryAfterQuarantine runs an operation on one of an object's files. If the file itself makes it fail, the file is quarantined
-// and the operation runs again. One bad file must not block the flusher, because that would eventually stop all objects.
+// retryAfterQuarantine runs an operation on one of an object's files. If the file itself makes it fail, the file is
+// quarantined and the operation runs again. One bad file must not block the flusher, because that would eventually stop
+// all objects.
 func (s *Store) retryAfterQuarantine(o *object, name string, t *mark, do func() error) error {
 	cause := do()
 	if !ofFile(cause) {
@@ -170,8 +169,8 @@ func (s *Store) retryAfterQuarantine(o *object, name string, t *mark, do func() 
 		return errors.Join(cause, err)
 	}
 	if err := do(); err != nil {
-		// A new file fails too, so the old one is not to blame. It goes back, over
-		// what the attempt left; the rename tells whether that is out of the way.
+		// A new file fails too, so the old one was not the cause. Restore it. If the leftovers of the retry cannot be
+		// removed and are in the way, the rename reports that.
 		_ = s.fs.Remove(name)
 		if from != name {
 			_ = s.fs.Remove(from)
@@ -181,7 +180,7 @@ func (s *Store) retryAfterQuarantine(o *object, name string, t *mark, do func() 
 	return s.finishQuarantine(from, quarantined, t, cause)
 }
 
-// giveUp quarantines a file that cannot be used where nothing is to be done again.
+// giveUp quarantines an unusable file when there is no operation to retry.
 func (s *Store) giveUp(o *object, name string, t *mark, cause error) error {
 	from, quarantined, err := s.quarantineFile(o, name)
 	if err != nil {
@@ -191,13 +190,13 @@ func (s *Store) giveUp(o *object, name string, t *mark, cause error) error {
 	return s.finishQuarantine(from, quarantined, t, cause)
 }
 
-// quarantineFile moves a file, or what stands where the file's folder should be,
-// to damaged/<kind>-<object>-<n>.
+// quarantineFile moves a file to damaged/<kind>-<object>-<n>. If the file's parent is not a directory, it moves the
+// parent instead.
 func (s *Store) quarantineFile(o *object, name string) (from, quarantined string, err error) {
 	from = name
 	what := strings.TrimSuffix(path.Base(name), path.Ext(name))
 	if strings.HasPrefix(name, "files/") && path.Base(name) != indexFile {
-		what = "file" // its own name may be too long for a part of another
+		what = "file" // the original name may be too long to embed in another
 	}
 	if _, err := s.fs.ReadDir(path.Dir(name)); errors.Is(err, syscall.ENOTDIR) {
 		from = path.Dir(name)
@@ -227,13 +226,14 @@ func (s *Store) moveToQuarantine(from, begin string) (quarantined string, err er
 // finishQuarantine logs the quarantine, and makes the new name durable before a checkpoint can make the loss of the old one durable.
 func (s *Store) finishQuarantine(from, quarantined string, t *mark, cause error) error {
 	t.names = true
-	s.log.Error("damage: a file cannot be used; it was quarantined, and a new one is begun in its place", "file", from, "moved_to", quarantined, "error", cause)
+	s.log.Error("damage: a file cannot be used; it was quarantined, and a new one is begun in its place",
+		"file", from, "moved_to", quarantined, "error", cause)
 	s.damage.unsynced.Store(true)
 	return s.syncDamaged()
 }
 
-// syncDamaged makes durable what has been moved to damaged/. Where that folder
-// cannot be opened, the next checkpoint or import begins with it.
+// syncDamaged makes moves into damaged/ durable. If that folder cannot be opened, the next checkpoint or import tries
+// again first.
 func (s *Store) syncDamaged() error {
 	if !s.damage.unsynced.Swap(false) {
 		return nil

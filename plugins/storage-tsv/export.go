@@ -17,8 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// Export implements storage.Storage: a view of the object, which is written while
-// the object goes on.
+// Export implements storage.Storage. It streams a snapshot, so the object can keep changing during the export.
 func (s *Store) Export(_ context.Context, name id.Object) (io.ReadCloser, error) {
 	return reading(s, "storage.Export", name, nil, func(o *object) (io.ReadCloser, error) {
 		if s.objects.get(name) == nil {
@@ -44,30 +43,29 @@ func (s *Store) Export(_ context.Context, name id.Object) (io.ReadCloser, error)
 	})
 }
 
-// export is an object at one moment, with what is needed to write it.
+// export is a snapshot of an object that is being written as an archive.
 type export struct {
 	view
 	s        *Store
 	o        *object
 	state    []storage.StateChange
 	log      *logView
-	versions []storage.Version    // newest first, pending ones with their texts
-	files    []storage.FileChange // pending ones with their uploads, which the flusher may have renamed since
+	versions []storage.Version    // newest first; pending versions include their source
+	files    []storage.FileChange // pending files include their upload IDs, which the flusher may since have renamed
 
 	// Guarded by o.files.
-	held  map[string]vfs.File // what the flusher was about to take away
-	lost  error               // why there is no more of that
-	begun string              // the last file of which the bytes were opened: they are written by name
+	held  map[string]vfs.File // files opened just before the flusher replaced or removed them
+	lost  error               // why a file could not be held
+	begun string              // name of the last file opened; files are exported in name order
 }
 
-// maxHeld is how many files an export keeps open because they were changed before it
-// came to them. The others are opened when they are written.
+// maxHeld limits how many files an export keeps open because they changed before it reached them. All other files are
+// opened on demand.
 const maxHeld = 512
 
-// openExport takes the view. While it holds the object's lock nothing is
-// flushed, and what is committed meanwhile is behind the view. The bytes of files are
-// opened when they are written, or by the flusher before it changes them: an object
-// may have more files than a process descriptors.
+// openExport takes the snapshot. It holds o.files to exclude flushes, and concurrent commits are not part of the
+// snapshot. An object can have more files than the process has file descriptors, so each file is opened only when it is
+// exported or when the flusher is about to change it.
 func (s *Store) openExport(o *object) (*export, error) {
 	o.files.Lock()
 	defer o.files.Unlock()
@@ -96,8 +94,7 @@ func (e *export) file(name string) (i int, there bool) {
 	return slices.BinarySearchFunc(e.files, name, func(f storage.FileChange, name string) int { return strings.Compare(f.Name, name) })
 }
 
-// hold opens the bytes of the files of the view that are about to be changed, with
-// o.files held, for an export that has not come to them.
+// hold opens the files that are about to change, if the export has yet to read them. The caller holds o.files.
 func (e *export) hold(changes []*storage.FileChange) {
 	if e.o.snapshot().Incarnation != e.Incarnation {
 		return // its files are gone
@@ -107,7 +104,7 @@ func (e *export) hold(changes []*storage.FileChange) {
 		i, inView := e.file(c.Name)
 		switch {
 		case held || e.lost != nil || !inView || e.files[i].Deleted || c.Name <= e.begun:
-		case !c.Deleted && c.Upload == e.files[i].Upload: // the view's own bytes get their name
+		case !c.Deleted && c.Upload == e.files[i].Upload: // the snapshot's own upload is being renamed into place
 		case len(e.held) >= maxHeld:
 			e.lost = errGone
 		default:
@@ -116,7 +113,7 @@ func (e *export) hold(changes []*storage.FileChange) {
 	}
 }
 
-// content gives the bytes of the next file, which it checks as ReadFile does.
+// content opens the next file. Like ReadFile, it verifies the content.
 func (e *export) content(f *storage.File) (io.ReadCloser, error) {
 	e.o.files.Lock()
 	defer e.o.files.Unlock()
@@ -146,7 +143,7 @@ func (e *export) close() {
 	e.log.close()
 	for _, f := range e.held {
 		if f != nil {
-			_ = f.Close() // it was read
+			_ = f.Close() // read-only
 		}
 	}
 }
@@ -178,7 +175,7 @@ func (e *export) write(w io.Writer) error {
 	return nil
 }
 
-// source gives the text of a version.
+// source returns the source code of a version.
 func (e *export) source(number uint64) ([]byte, error) {
 	i, _ := slices.BinarySearchFunc(e.versions, number, func(v storage.Version, n uint64) int { return cmp.Compare(v.Number, n) })
 	if v := e.versions[i]; v.Text != nil {
@@ -187,7 +184,7 @@ func (e *export) source(number uint64) ([]byte, error) {
 	return e.s.versionText(e.o, e.Incarnation, &e.versions[i])
 }
 
-// entries writes the log, which may have become shorter since the view was taken.
+// entries writes the log, which may have been trimmed since the snapshot was taken.
 func (e *export) entries(a *archive.Writer) error {
 	for i := range e.log.last() + 1 {
 		f, err := e.log.open(i)

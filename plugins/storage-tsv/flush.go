@@ -14,32 +14,32 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// flusher is the background writer: it brings what the journal holds into the
-// files of the objects, and drops segments once all of theirs is there, synced.
+// flusher is the state of the background writer, which copies commits from the journal to the objects' files. It
+// removes a segment once all of its commits are durable in those files.
 type flusher struct {
 	stop    context.CancelFunc
-	running sync.WaitGroup       // of runFlusher and syncRegularly
-	touched map[*object]struct{} // since the last checkpoint
-	merges  []*object            // whose files of state are to be merged
-	failing []*object            // whose merge failed: tried again with the next round that does everything
-	rows    int                  // lines of objects.tsv
+	running sync.WaitGroup       // tracks runFlusher and syncRegularly
+	touched map[*object]struct{} // objects flushed since the last checkpoint
+	merges  []*object            // objects whose state files need a merge
+	failing []*object            // objects whose merge failed; retried in the next full round
+	rows    int                  // number of rows in objects.tsv
 	buf     []byte
-	swept   int // where in the list of objects the look for old log entries is
+	swept   int // position of the log retention sweep in the object list
 
 	oversized map[*object]struct{} // objects whose logs the next checkpoint trims
 }
 
-// dirt is what Commit leaves for the flusher.
+// dirt holds the work queued for the flusher.
 type dirt struct {
 	changed queue
-	merges  queue         // objects whose files of state are to be merged
-	work    chan struct{} // something is to be done
-	urgent  chan struct{} // a segment is full
+	merges  queue         // objects whose state files need a merge
+	work    chan struct{} // signals that there is work
+	urgent  chan struct{} // signals that a segment is full
 
 	unchecked queue // objects whose logs may be oversized without having been written to
 }
 
-// queue is objects that wait for the flusher.
+// queue is a list of objects waiting for the flusher. It is safe for concurrent use.
 type queue struct {
 	mu   sync.Mutex
 	list []*object
@@ -83,11 +83,11 @@ func signal(c chan struct{}) {
 	}
 }
 
-// roomPoll is how often a Commit that waits for room looks for it.
+// roomPoll is the polling interval while waiting for the flusher to catch up.
 const roomPoll = 5 * time.Millisecond
 
-// waitForRoom holds a Commit back while the flusher is too far behind. Where
-// the flusher cannot go on, the disk being full for example, it fails at once.
+// waitForRoom applies backpressure: it blocks while the flusher is too far behind. It returns an error instead of
+// waiting if the flusher is failing, for example because the disk is full.
 func (s *Store) waitForRoom(ctx context.Context) error {
 	for {
 		if err := ctx.Err(); err != nil {
@@ -127,7 +127,7 @@ func (s *Store) startFlusher() {
 	}
 }
 
-// stopFlusher waits for the round that is running. It may be called twice.
+// stopFlusher stops the flusher and waits for the current round to finish. It is idempotent.
 func (s *Store) stopFlusher() {
 	s.lifecycle.RLock()
 	stop := s.flusher.stop
@@ -141,9 +141,9 @@ func (s *Store) stopFlusher() {
 
 // runFlusher is the flusher's goroutine. Commits do not wake it during a pause; only urgent work does.
 func (s *Store) runFlusher(ctx context.Context) {
-	checkpoint := time.NewTimer(0) // of what was replayed
+	checkpoint := time.NewTimer(0) // fires at once, to checkpoint the replayed commits
 	defer checkpoint.Stop()
-	work := s.dirt.work // nil while it rests
+	work := s.dirt.work // nil during a pause
 	var rested <-chan time.Time
 	for {
 		due := false
@@ -178,14 +178,14 @@ func (s *Store) runFlusher(ctx context.Context) {
 	}
 }
 
-// restAfter is how long the flusher rests after a round that took so long: at
-// least its delay, and then so long that it works for a small part of the time.
+// restAfter returns the pause after a round of the given duration. The pause is at least flushDelay and grows with the
+// round, up to a cap, so that the flusher works only a small fraction of the time.
 func (s *Store) restAfter(took time.Duration) time.Duration {
 	return min(max(s.flushDelay, restShare*took), restShare*s.flushDelay)
 }
 
-// round flushes what is pending, and checkpoints where a segment is full, a log is oversized
-// or all is set. Only one goroutine calls it at a time.
+// round flushes the pending commits. It then checkpoints if a segment is full, a log is oversized or all is set. It
+// must not be called concurrently.
 func (s *Store) round(all bool) error {
 	s.journalMu.Lock()
 	var err error
@@ -194,13 +194,13 @@ func (s *Store) round(all bool) error {
 	}
 	sealed := slices.Clone(s.journal.Sealed)
 	s.journalMu.Unlock()
-	// What the sealed segments hold was published before this line, so it is in
-	// the list, or has been flushed.
+	// All commits in the sealed segments were published before this point, so they are either queued or already
+	// flushed.
 	if err == nil {
 		err = s.flushAll()
 	}
 	if all {
-		_ = s.dropUploads(s.expired) // what fails is logged, and holds no checkpoint up
+		_ = s.dropUploads(s.expired) // failures are logged and must not block the checkpoint
 	}
 	if err == nil {
 		s.checkLogs()
@@ -215,7 +215,7 @@ func (s *Store) round(all bool) error {
 		s.is(flusherPart, fmt.Errorf("%s: %w", vfs.Says(err), err))
 	} else {
 		s.is(flusherPart, nil)
-		if all { // nobody asks a store that is not well for a commit, which would show that the journal is
+		if all { // an unhealthy store gets no commits, so none would ever clear the journal's error
 			s.is(journalPart, nil)
 		}
 	}
@@ -225,12 +225,12 @@ func (s *Store) round(all bool) error {
 	return err
 }
 
-// flushAll flushes what is pending of each object. One that fails keeps
-// its place in the queue and does not hold the others up.
+// flushAll flushes the pending commits of every queued object. An object that fails is requeued and does not block the
+// others.
 func (s *Store) flushAll() error {
 	defer func() {
 		if cap(s.flusher.buf) > 4<<20 {
-			s.flusher.buf = nil // one large round is no reason to keep its memory
+			s.flusher.buf = nil // do not retain an unusually large buffer
 		}
 	}()
 	list, err := s.takeDirty()
@@ -248,10 +248,10 @@ func (s *Store) flushAll() error {
 			failed = append(failed, fmt.Errorf("object %s: %w", o.id, err))
 		}
 		if _, ok := errors.AsType[vfs.SyncError](err); ok {
-			return err // nothing is written after it
+			return err // nothing may be written after a failed fsync
 		}
 		o.mu.Lock()
-		again := !o.queued // else a commit has queued it meanwhile
+		again := !o.queued // a commit may have requeued it already
 		o.queued = true
 		o.mu.Unlock()
 		if again {
@@ -261,14 +261,14 @@ func (s *Store) flushAll() error {
 	return errors.Join(failed...)
 }
 
-// dirty is an object with what may be flushed of it.
+// dirty is an object together with the snapshot to flush.
 type dirty struct {
 	*object
 	view view
 }
 
-// takeDirty takes the objects that have something to be flushed, each with
-// what it has at this moment, which the journal holds for good: what comes later waits for the next round.
+// takeDirty syncs the journal, drains the queue of changed objects and snapshots each one. The snapshots therefore
+// contain only durable commits. Later commits wait for the next round.
 func (s *Store) takeDirty() ([]dirty, error) {
 	s.journalMu.Lock()
 	defer s.journalMu.Unlock()
@@ -285,8 +285,8 @@ func (s *Store) takeDirty() ([]dirty, error) {
 	return list, nil
 }
 
-// syncRegularly syncs the journal in the mode interval. It is no part of the
-// flusher, whose rounds may take longer.
+// syncRegularly syncs the journal in interval mode. It runs separately from the flusher, whose rounds can take longer
+// than the interval.
 func (s *Store) syncRegularly(ctx context.Context) {
 	tick := time.NewTicker(syncEvery)
 	defer tick.Stop()
@@ -306,12 +306,11 @@ func (s *Store) syncRegularly(ctx context.Context) {
 	}
 }
 
-// maxErrors is how many objects a failed round names: a full disk fails them all.
+// maxErrors limits the number of objects in the error of a failed round, since a full disk fails all of them.
 const maxErrors = 4
 
-// flushObject appends an object's pending commits to its files. It may be done
-// again after a failure: it goes on with the step that failed. The lines of a
-// step are appended all or none.
+// flushObject appends an object's pending commits to its files. Each step appends either all of its lines or none, and
+// a retry after a failure resumes at the step that failed.
 func (s *Store) flushObject(o *object, v view) error {
 	o.files.Lock()
 	defer o.files.Unlock()
@@ -328,11 +327,11 @@ func (s *Store) flushObject(o *object, v view) error {
 		}
 		o.steps, o.log = [4]int{}, nil
 		o.mu.Lock()
-		o.held = v.Incarnation // none of it yet; another try must not wipe what this one writes
+		o.held = v.Incarnation // set before writing, so that a retry does not wipe this attempt's data
 		o.mu.Unlock()
 	}
 	older := v.all - len(v.pending)
-	// The log comes last: of its lines readers take those that are pending for the ones that it does not hold.
+	// The log must come last, because readers assume that pending log lines are not in the file yet.
 	for i, step := range [...]func(*object, []change) error{s.flushVersions, s.flushState, s.flushFiles, s.flushLog} {
 		if err := step(o, v.pending[max(0, o.steps[i]-older):]); err != nil {
 			return err
@@ -349,7 +348,7 @@ func (s *Store) flushObject(o *object, v view) error {
 	return nil
 }
 
-// flushState appends the newest change of each key, in their order.
+// flushState appends the newest change of each key to state.tsv, in key order.
 func (s *Store) flushState(o *object, pending []change) error {
 	b := s.flusher.buf[:0]
 	next := pendingRun(pending, keyRange{})
@@ -367,8 +366,7 @@ func (s *Store) flushState(o *object, pending []change) error {
 	return nil
 }
 
-// flushVersions writes each text to a temporary file, synced and renamed, before the line
-// that names it.
+// flushVersions atomically writes and syncs each source file before it appends the metadata line that refers to it.
 func (s *Store) flushVersions(o *object, pending []change) error {
 	var b []byte
 	for i := range pending {
@@ -387,11 +385,11 @@ func (s *Store) flushVersions(o *object, pending []change) error {
 	if err := s.flushLines(o, versionKind, b); err != nil || b == nil {
 		return err
 	}
-	o.touched[versionKind].names = true // of the texts
+	o.touched[versionKind].names = true // the source files are new directory entries
 	return nil
 }
 
-// flushLines appends to one of an object's tables and notes what to sync.
+// flushLines appends lines to one of an object's tables and marks it for the next checkpoint to sync.
 func (s *Store) flushLines(o *object, k kind, lines []byte) error {
 	if len(lines) == 0 {
 		return nil

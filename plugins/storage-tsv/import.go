@@ -19,12 +19,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// An import writes an object's files into folders of its own beside those of the
-// other objects, and syncs them. Its row in objects.tsv, once synced, is what makes
-// it an object; then the folders are renamed into place. incoming/{id} stands from
-// before the first file to after the last rename, so that a start knows where to
-// look: it finishes an import whose row is there, and removes any other. It holds the sequence
-// of the deleted object whose place the import takes: the row of the import has a higher one.
+// An import writes and syncs an object's files in temporary folders next to those of the other objects. Syncing its row
+// in objects.tsv commits the import, after which the folders are renamed into place.
+//
+// The marker file incoming/{id} exists from before the first write until after the last rename. Startup uses it to
+// finish an import whose row exists and to roll back any other. The marker contains the sequence of the deleted object
+// that the import replaces, and the import's row has a higher sequence.
 
 func (k kind) importDir(name id.Object) string { return k.folder() + "/.import-" + string(name) }
 
@@ -51,11 +51,11 @@ func (s *Store) Import(ctx context.Context, name id.Object, r io.Reader) (storag
 	return in.tip.ObjectInfo, nil
 }
 
-// importPatience is how long an import waits for another one of the same object. One
-// whose client broke off still removes what it wrote when that client sends it again.
+// importPatience is how long an import waits for another import of the same object. An aborted import may still be
+// cleaning up when its client retries.
 const importPatience = 2 * time.Second
 
-// reserve keeps the name of an object for an import.
+// reserve reserves an object name for an import.
 func (s *Store) reserve(ctx context.Context, name id.Object) error {
 	if err := s.enter(); err != nil {
 		return err
@@ -92,21 +92,21 @@ type importer struct {
 	s    *Store
 	name id.Object
 
-	before *object            // the deleted one whose place the import takes; nil without one
-	there  storage.ObjectInfo // what is known of it
+	before *object            // deleted object that the import replaces, or nil
+	there  storage.ObjectInfo // info of that deleted object
 
 	tip    tip
-	own    uint64                // the highest sequence of an entry of this station's present boot
-	boot   uint64                // the highest of this station's boots that an entry names
-	tables [allKinds]*vfs.Writer // nil before they are begun
-	made   bool                  // the object may be there
+	own    uint64                // highest log entry sequence from this station's current boot
+	boot   uint64                // this station's highest boot number in a log entry
+	tables [allKinds]*vfs.Writer // nil until the table is created
+	made   bool                  // the row was written, so the object may exist
 
-	closed []logfile.Name // files of the log that are full
-	active logfile.Name   // of log.tsv; zero without an entry
-	newest int64          // the running maximum of the times of the entries
+	closed []logfile.Name // full log files
+	active logfile.Name   // name of log.tsv; zero if it has no entries
+	newest int64          // running maximum of the entry times
 }
 
-// failed removes what an import has written, and gives its error.
+// failed rolls back an uncommitted import and returns the error to report.
 func (in *importer) failed(err error) error {
 	if in.made {
 		return err
@@ -126,7 +126,7 @@ func (in *importer) failed(err error) error {
 	return errs.Wrap(errs.Unavailable, "storage.Import", err, "%s; nothing of object %q was imported.", vfs.Says(err), in.name)
 }
 
-// write writes a whole file, and syncs it.
+// write creates and syncs a file with the given content.
 func (in *importer) write(name string, content io.Reader) error {
 	w, err := vfs.NewWriter(in.s.fs, name)
 	if err != nil {
@@ -167,7 +167,13 @@ func (in *importer) Begin(h archive.Header) error {
 		return err
 	}
 	in.tip.ObjectInfo = storage.ObjectInfo{
-		Object: in.name, Incarnation: h.Incarnation, Sequence: h.Sequence, Position: h.Position, Head: h.Head, Forgotten: h.Forgotten, Due: storage.Held,
+		Object:      in.name,
+		Incarnation: h.Incarnation,
+		Sequence:    h.Sequence,
+		Position:    h.Position,
+		Head:        h.Head,
+		Forgotten:   h.Forgotten,
+		Due:         storage.Held,
 	}
 	for k := range allKinds {
 		if err := in.beginTable(k); err != nil {
@@ -189,7 +195,7 @@ func (in *importer) beginTable(k kind) (err error) {
 	return err
 }
 
-// closeLog closes log.tsv where it is full, as a checkpoint does.
+// closeLog closes log.tsv if it is full, as a checkpoint would.
 func (in *importer) closeLog() error {
 	if in.tables[logKind].Size < in.s.logSize {
 		return nil
@@ -207,7 +213,7 @@ func (in *importer) closeLog() error {
 
 func (in *importer) finish(w *vfs.Writer) error { return w.Finish() }
 
-// line adds a line to a table.
+// line appends a line and its checksum to a table.
 func (in *importer) line(k kind, line []byte) error {
 	_, err := in.tables[k].Write(text.Seal(line, 0))
 	return err
@@ -278,20 +284,20 @@ func (in *importer) syncFiles() error {
 	return nil
 }
 
-// dropImport drops what an import that did not come to its end has left.
+// dropImport removes the files of an unfinished import.
 func (s *Store) dropImport(name id.Object) error {
 	for k := range allKinds {
 		if err := s.removeTree(k.importDir(name)); err != nil {
 			return err
 		}
-		if err := s.fs.SyncDir(k.folder()); err != nil { // before the marker goes, which leads here
+		if err := s.fs.SyncDir(k.folder()); err != nil { // must be durable before the marker is removed
 			return err
 		}
 	}
 	return vfs.UnlessMissing(s.fs.Remove(importMarker(name)))
 }
 
-// removeTree removes a folder of files.
+// removeTree removes a folder and the files in it. It does not recurse.
 func (s *Store) removeTree(dir string) error {
 	names, err := s.fs.ReadDir(dir)
 	if err != nil {

@@ -14,13 +14,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// An object's state lies in up to three files of the same lines. The flusher
-// appends to state.tsv; when that has grown it is merged into middle.tsv, and
-// middle.tsv in turn into base.tsv. These two are sorted by the bytes of the
-// keys, hold each key once, and are only ever replaced as a whole. A key's value
-// is its last line in the newest file that has one.
+// An object's state is a small log-structured merge tree of up to three files with the same line format. The flusher
+// appends to state.tsv. When state.tsv grows too large it is merged into middle.tsv, which in turn is merged into
+// base.tsv. Those two files are sorted bytewise by key, contain each key once, and are only ever replaced atomically.
+// The value of a key is its last line in the newest file that contains it.
 
-// level is one of the files, oldest first.
+// level identifies a state file. Lower levels are older.
 type level int
 
 const (
@@ -36,23 +35,22 @@ func (l level) file() string {
 
 func (o *object) levelPath(l level) string { return stateKind.dir(o.id) + "/" + l.file() }
 
-// levelSizes say when a level is merged into the next older one.
+// levelSizes holds the sizes at which a level is merged into the next older one.
 type levelSizes struct {
-	recent int64 // bytes of state.tsv
-	middle int64 // bytes of middle.tsv, at the least
+	recent int64 // threshold for state.tsv, in bytes
+	middle int64 // minimum threshold for middle.tsv, in bytes
 }
 
-// middleOver is the size above which middle.tsv is merged into a base of the
-// given size. A byte that is set is written about middle/2/recent times into
-// middle.tsv and base/middle times into base.tsv: the sum is least at the root.
+// middleOver returns the size above which middle.tsv is merged into a base.tsv of the given size. Each byte is
+// rewritten about middle/(2*recent) times in middle.tsv and base/middle times in base.tsv. The square root minimizes
+// the sum.
 func (z levelSizes) middleOver(base int64) int64 {
 	return max(z.middle, int64(math.Sqrt(2*float64(z.recent)*float64(base))))
 }
 
-// The last line of a sorted file is its seal: the word, the offset at which the
-// line itself stands, and a checksum. It has a column less than a line of state.
-// Whoever edits the file moves the seal, or puts lines behind it, and so tells the
-// store not to rely on the order.
+// sealWord starts the seal, the last line of a sorted file. The seal consists of this word, the line's own offset and a
+// checksum, which is one column fewer than a state line. Editing the file shifts the seal or adds lines after it, which
+// tells the store not to rely on the order.
 const sealWord = "sorted\t"
 
 func appendSeal(b []byte, at int64) []byte {
@@ -60,24 +58,24 @@ func appendSeal(b []byte, at int64) []byte {
 	return text.Seal(text.AppendNumber(append(b, sealWord...), uint64(at)), start)
 }
 
-// isSeal reports whether a line, which ends without its newline, is a seal, wherever it stands.
+// isSeal reports whether line, without its newline, is a seal. It does not check the offset.
 func isSeal(line []byte) bool {
 	var cols [2][]byte
 	return bytes.HasPrefix(line, []byte(sealWord)) && text.Split(bytes.TrimSuffix(line, []byte{'\r'}), cols[:]) == text.Whole
 }
 
-// maxSeal is the most bytes of a seal with the newlines around it.
+// maxSeal is the maximum size of a seal, including the newlines before and after it.
 const maxSeal = 1 + len(sealWord) + 20 + 1 + 8 + 1
 
-// stateFile is one of the files, opened to be read.
+// stateFile is a state file that is open for reading.
 type stateFile struct {
 	name   string
-	f      vfs.File // nil where there is none
-	size   int64    // of the lines without the seal
+	f      vfs.File // nil if the file does not exist
+	size   int64    // size excluding the seal
 	sorted bool
 }
 
-// openLevel opens a file of state as it is. The caller holds o.files.
+// openLevel opens a state file and checks its seal. The caller holds o.files.
 func (s *Store) openLevel(o *object, l level) (t stateFile, err error) {
 	t.name = o.levelPath(l)
 	if t.f, t.size, err = s.openWhole(t.name, vfs.Read); err != nil {
@@ -98,7 +96,7 @@ func (s *Store) openLevel(o *object, l level) (t stateFile, err error) {
 	return t, nil
 }
 
-// stateView is a view of an object together with its files of state.
+// stateView is a view of an object together with its open state files.
 type stateView struct {
 	view
 	files [allLevels]stateFile
@@ -107,20 +105,19 @@ type stateView struct {
 func (v *stateView) close() {
 	for _, t := range v.files {
 		if t.f != nil {
-			_ = t.f.Close() // opened to be read
+			_ = t.f.Close() // read-only
 		}
 	}
 }
 
-// openState gives a view of an object with its files of state. The caller
-// closes it.
+// openState returns a view of an object with its state files. The caller must close it.
 func (s *Store) openState(o *object) (*stateView, error) {
-	o.files.Lock() // a round of the flusher is either before the view or after it
+	o.files.Lock() // excludes a concurrent flush
 	defer o.files.Unlock()
 	return s.viewState(o, o.snapshot())
 }
 
-// viewState is openState for a caller that holds o.files since before the view.
+// viewState is like openState, but the caller has held o.files since it took the view.
 func (s *Store) viewState(o *object, at view) (*stateView, error) {
 	v := &stateView{view: at}
 	if !v.onDisk {
@@ -137,12 +134,11 @@ func (s *Store) viewState(o *object, at view) (*stateView, error) {
 	return v, nil
 }
 
-// errUnsorted is of a sealed file in which a key is out of order: somebody has
-// moved whole lines.
+// errUnsorted means that a sealed file has a key out of order, because an edit moved whole lines.
 var errUnsorted = errors.New("a file of state is not sorted")
 
-// unsealed has an object's files read whole until they are sorted again, where an error says
-// that they are not sorted.
+// unsealed reports whether err is errUnsorted. If so, it marks the object's state files to be read in full until they
+// are re-sorted.
 func (s *Store) unsealed(o *object, err error) bool {
 	if !errors.Is(err, errUnsorted) {
 		return false
@@ -153,8 +149,8 @@ func (s *Store) unsealed(o *object, err error) bool {
 	return true
 }
 
-// readState calls use with a view of an object's state, and again where it finds
-// out that a file is not sorted. The flusher is told what it has to merge.
+// readState calls use with a view of an object's state, and calls it again if a file turns out to be unsorted. It
+// requests a merge if the files need one.
 func (s *Store) readState(o *object, use func(*stateView) error) error {
 	for {
 		v, err := s.openState(o)
@@ -180,7 +176,7 @@ func (s *Store) readState(o *object, use func(*stateView) error) error {
 	}
 }
 
-// wantMerge tells the flusher to look at an object's files of state, and reports whether that is news to it.
+// wantMerge queues an object's state files for a merge. It reports whether the object was newly queued.
 func (s *Store) wantMerge(o *object) bool {
 	o.mu.Lock()
 	first := !o.merging
@@ -193,13 +189,12 @@ func (s *Store) wantMerge(o *object) bool {
 	return first
 }
 
-// mergeTurn is how long a round merges while a full segment waits. It is not
-// nothing, or merges would never have their turn under a load that goes on.
+// mergeTurn is how long a round may keep merging while a full segment is waiting. If it were zero, sustained load would
+// starve merges.
 const mergeTurn = 100 * time.Millisecond
 
-// mergeAll merges the files of state of the objects that want it, one step after
-// the other. A merge that fails loses nothing and holds nobody up: it is tried
-// again when a round does everything, that is, once a minute.
+// mergeAll merges the state files of the queued objects, one at a time. A failed merge loses no data and blocks
+// nothing. It is retried in the next full round, which runs once a minute.
 func (s *Store) mergeAll(all bool) {
 	c := &s.flusher
 	c.merges = append(c.merges, s.dirt.merges.drain()...)
@@ -208,11 +203,11 @@ func (s *Store) mergeAll(all bool) {
 	}
 	for began := time.Now(); len(c.merges) > 0; {
 		if !all && len(s.dirt.urgent) > 0 && time.Since(began) > mergeTurn {
-			return // a full segment comes first; the rest after its round
+			return // the full segment has priority; merging resumes after its round
 		}
 		o := c.merges[0]
 		c.merges = c.merges[1:]
-		s.setMerging(o, false) // whoever wants one from here on means the new files
+		s.setMerging(o, false) // later requests refer to the merged files
 		err := s.mergeObject(o)
 		if fe, ok := errors.AsType[vfs.SyncError](err); ok {
 			s.failStop(fe)
@@ -220,7 +215,7 @@ func (s *Store) mergeAll(all bool) {
 		}
 		if err != nil {
 			c.failing = append(c.failing, o)
-			s.setMerging(o, true) // it is known to fail
+			s.setMerging(o, true) // ignore requests until the retry
 			s.log.Error("merging an object's files of state failed; they stay as they are", "object", o.id, "error", err)
 			s.is(mergePart, fmt.Errorf("The storage cannot merge the files of object %q: %w", o.id, err))
 		}
@@ -230,11 +225,11 @@ func (s *Store) mergeAll(all bool) {
 	}
 }
 
-// mergeObject does what an object's files of state want: state.tsv into
-// middle.tsv, and that into base.tsv. What is not to be relied on is sorted again.
+// mergeObject merges state.tsv into middle.tsv and middle.tsv into base.tsv, as needed. It also re-sorts files whose
+// order is unreliable.
 //
-// Nobody but the flusher changes these files, so that they are read and the new
-// one written without o.files; it is held where names change, for a moment.
+// Only the flusher modifies these files, so it reads them and writes the new file without holding o.files. It takes the
+// lock briefly to rename and remove files.
 func (s *Store) mergeObject(o *object) error {
 	if err := s.dropUnusable(o); err != nil {
 		return err
@@ -260,18 +255,17 @@ func (s *Store) setMerging(o *object, merging bool) {
 	o.merging = merging
 }
 
-// dropUnusable quarantines what stands under the name of a file of state and can be
-// none, a directory for example. A file with a bad sector stays where it is, since
-// most of it can still be saved, and nothing waits for a merge.
+// dropUnusable quarantines anything that has the name of a state file but cannot be one, such as a directory. A file
+// with a bad sector stays in place, because most of it is recoverable and a failing merge blocks nothing.
 func (s *Store) dropUnusable(o *object) error {
 	o.files.Lock()
 	defer o.files.Unlock()
 	for l := range allLevels {
 		t, err := s.openLevel(o, l)
 		if ofFile(err) && !errors.Is(err, syscall.EIO) {
-			err = s.giveUp(o, t.name, &mark{}, err) // state.tsv keeps its own mark
+			err = s.giveUp(o, t.name, &mark{}, err) // leave the mark of state.tsv unchanged
 		} else if t.f != nil {
-			_ = t.f.Close() // opened to be read
+			_ = t.f.Close() // read-only
 		}
 		if err != nil {
 			return err
@@ -297,21 +291,21 @@ func (s *Store) mergeWhereDue(o *object, to level) error {
 	return nil
 }
 
-// mergeInto merges the level above one into it: into a new file beside it, synced,
-// that takes its place; when that is durable, what was merged is dropped. A crash
-// between the two leaves lines in both, and the newer file says the same.
+// mergeInto merges level to+1 into level to. It writes and syncs a temporary file, renames it into place, and removes
+// the newer level once the rename is durable. A crash before the removal leaves the same values in both files, which is
+// harmless.
 func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	above := &v.files[to+1]
 	name := o.levelPath(to)
 	var forgotten hlc.Time
-	if to == base { // there is no older file out of which a deleted key could come back
+	if to == base { // no older file exists that could resurrect a deleted key
 		forgotten = o.flushed.Forgotten
 	}
 	if err := s.merge(name+".tmp", forgotten, above, &v.files[to]); err != nil {
 		return err
 	}
 	if to+1 == recent && above.f != nil {
-		// Lest a power cut leave a part of it above what was merged from all of it.
+		// Otherwise a power cut could leave a partial state.tsv that shadows newer values in the merged file.
 		if err := vfs.SyncFile(s.fs, above.name); err != nil {
 			return err
 		}
@@ -342,8 +336,8 @@ func (s *Store) mergeInto(o *object, v *stateView, to level) error {
 	return err
 }
 
-// merge writes the lines of several files, the newest first, as one sorted file, synced, or
-// leaves none. Lines that cannot be read stay as they are, for whoever can. It has no tombstones up to forgotten.
+// merge combines files, ordered newest first, into one sorted and synced file. It removes that file on failure.
+// Unreadable lines are copied unchanged for manual recovery. Tombstones no newer than forgotten are dropped.
 func (s *Store) merge(name string, forgotten hlc.Time, files ...*stateFile) error {
 	w, err := vfs.NewWriter(s.fs, name)
 	if err != nil {

@@ -12,19 +12,19 @@ import (
 	"github.com/dbbasic/station/plugins/storage-tsv/vfs"
 )
 
-// logFiles is what the store keeps in memory of the files of a log.
+// logFiles caches information about the files of a log.
 type logFiles struct {
-	closed []logfile.Name            // oldest first; elements are never changed
-	times  map[logfile.Name][]moment // of those in which somebody has looked for a time
+	closed []logfile.Name            // oldest first; elements are immutable
+	times  map[logfile.Name][]moment // time index of each file that has been searched by time
 	sizes  []int64                   // sizes of the first closed files; see closedLogSize
 	stale  []logfile.Name            // files that trimming has dropped from the log but not yet removed
 }
 
-// moment is the running maximum of the times before an entry, or before the end, of a closed file.
+// moment is a point in the time index of a closed file. It holds the offset of an entry or of the end of the file, and
+// the running maximum of the entry times before that offset.
 type moment struct{ at, newest int64 }
 
-// listLog gives the files of a log, and reads their names where they are not known.
-// The caller holds o.files.
+// listLog returns the files of a log, reading the directory if they are not cached. The caller holds o.files.
 func (s *Store) listLog(o *object) (*logFiles, error) {
 	if o.log != nil {
 		return o.log, nil
@@ -51,7 +51,7 @@ func (s *Store) listLog(o *object) (*logFiles, error) {
 	return l, nil
 }
 
-// flushLog appends the lines of the log.
+// flushLog appends the pending entries to log.tsv.
 func (s *Store) flushLog(o *object, pending []change) error {
 	b := s.flusher.buf[:0]
 	for i := range pending {
@@ -59,7 +59,7 @@ func (s *Store) flushLog(o *object, pending []change) error {
 	}
 	s.flusher.buf = b
 	if len(b) > 0 && o.touched[logKind].size == 0 {
-		// Where the last file was closed, its new name is durable before the old one is given again.
+		// If log.tsv was closed, the rename must be durable before the name is reused.
 		if there, err := s.exists(o.table(logKind).name); err == nil && !there {
 			if err := vfs.UnlessMissing(s.fs.SyncDir(logKind.dir(o.id))); err != nil {
 				return err
@@ -69,10 +69,11 @@ func (s *Store) flushLog(o *object, pending []change) error {
 	return s.flushLines(o, logKind, b)
 }
 
-// tidyLog closes log.tsv where it is full or, where logs are not kept for ever, old,
-// and removes closed files whose newest entry is too old. A checkpoint has covered what
-// they hold, so that no replay writes a part of it again. The caller holds o.files.
-// It also trims a log that checkLog found oversized.
+// tidyLog rotates and prunes a log. It closes log.tsv if the file is full or, when log_retention is set, old. It trims
+// a log that checkLog found oversized, and removes closed files whose newest entry has expired.
+//
+// The caller holds o.files. A checkpoint must have covered the entries on disk, so that a replay cannot write them
+// again.
 func (s *Store) tidyLog(o *object) error {
 	at := o.snapshot()
 	at.pending = nil
@@ -98,7 +99,7 @@ func (s *Store) tidyLog(o *object) error {
 	}
 	for len(l.closed) > 0 && s.tooOld(l.closed[0].Time, s.logRetention) {
 		oldest := l.closed[0]
-		if len(l.closed) == 1 || !s.tooOld(l.closed[1].Time, s.logRetention) { // else it ends before that one begins
+		if len(l.closed) == 1 || !s.tooOld(l.closed[1].Time, s.logRetention) { // otherwise it ends before an expired time
 			newest, err := s.endOfClosed(o, oldest)
 			if err != nil || !s.tooOld(newest, s.logRetention) {
 				return err
@@ -127,7 +128,7 @@ func (s *Store) tooOld(t int64, age time.Duration) bool {
 	return s.logRetention > 0 && t < logfile.Micro(s.now().Add(-age))
 }
 
-// endOfClosed gives the running maximum at the end of a closed file. The caller holds o.files.
+// endOfClosed returns the running maximum of the entry times at the end of a closed file. The caller holds o.files.
 func (s *Store) endOfClosed(o *object, name logfile.Name) (int64, error) {
 	if list := o.log.times[name]; list != nil {
 		return list[len(list)-1].newest, nil
@@ -145,8 +146,8 @@ func (s *Store) endOfClosed(o *object, name logfile.Name) (int64, error) {
 	return list[len(list)-1].newest, nil
 }
 
-// moments gives some of a closed file: that of its begin, of an entry in each 64 KiB, and of its end.
-// A file that a person has changed since is read again. The caller holds o.files.
+// moments returns the sparse time index of a closed file, with a point at the start, every 64 KiB and at the end. It
+// rebuilds the cached index if an edit has changed the file's size. The caller holds o.files.
 func (s *Store) moments(o *object, name logfile.Name, f *logFile) ([]moment, error) {
 	list := o.log.times[name]
 	if list != nil && list[len(list)-1].at == f.size {
@@ -173,14 +174,14 @@ func (o *object) closedPath(n logfile.Name) string {
 	return logKind.dir(o.id) + "/" + n.Base() + ".tsv"
 }
 
-// A checkpoint looks for what is too old in a 60th of the logs that nobody has written to, and some: with one
-// a minute at the least each of them has its turn within an hour.
+// Each checkpoint checks 1/sweepShare of all logs, plus sweepLeast more, for expired entries. Checkpoints run at least
+// once a minute, so even an idle log is checked within an hour.
 const (
 	sweepShare = 60
 	sweepLeast = 64
 )
 
-// tidyLogs tidies the logs of the objects that a checkpoint has covered, and some of the others.
+// tidyLogs calls tidyLog for the objects that a checkpoint has covered, and for the next share of all objects.
 func (s *Store) tidyLogs(covered []*object) error {
 	defer clear(s.flusher.oversized) // after a failure, the next write to the log tries again
 	written := len(covered)
@@ -196,13 +197,13 @@ func (s *Store) tidyLogs(covered []*object) error {
 		known := o.log != nil || i < written
 		err := s.tidyLog(o)
 		if !known {
-			o.log = nil // nobody asks about it
+			o.log = nil // idle objects should not use memory
 		}
 		o.files.Unlock()
 		if _, ok := errors.AsType[vfs.SyncError](err); ok {
 			return err
 		}
-		if err != nil && i >= written { // no change waits for it
+		if err != nil && i >= written { // a failed sweep must not block commits
 			s.log.Error("old entries of a log could not be removed; it is tried again", "object", o.id, "error", err)
 		} else if err != nil && len(failed) < maxErrors {
 			failed = append(failed, err)

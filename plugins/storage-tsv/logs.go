@@ -19,7 +19,7 @@ import (
 // scanLimits bound the work for one page.
 type scanLimits struct {
 	lines int
-	bytes int // of the lines that the page gives
+	bytes int // total size of the entries in a page
 	time  time.Duration
 }
 
@@ -35,8 +35,8 @@ func (s *Store) Logs(_ context.Context, q storage.LogsQuery) (storage.LogsPage, 
 	})
 }
 
-// maxTries is how often a page is begun again because a file that its view
-// names was removed, or closed files were wiped, before it was opened.
+// maxTries limits how often a page is attempted. A page starts over if a file in its view is removed or wiped before it
+// is opened.
 const maxTries = 8
 
 func (s *Store) logsPage(o *object, q storage.LogsQuery) (storage.LogsPage, error) {
@@ -55,8 +55,8 @@ func badCursor(c string) error {
 	return errs.New(errs.Invalid, "bad_cursor", "%q is not a cursor of this log.", c)
 }
 
-// pager makes one page: the lines between two places, filtered, to a limit. It is also the
-// record.Reader of these lines, which end where the page is full.
+// pager builds one page from the filtered lines between two positions. It also implements record.Reader for those
+// lines, returning io.EOF once the page is full.
 type pager struct {
 	v      *logView
 	q      storage.LogsQuery
@@ -64,10 +64,10 @@ type pager struct {
 	began  time.Time
 	page   storage.LogsPage
 
-	lines  record.Reader // of one file
-	file   int           // its number
-	looked int           // lines, blank ones included
-	bytes  int           // of the entries of the page
+	lines  record.Reader // reader for the current file
+	file   int           // index of the current file
+	looked int           // number of lines scanned, including blank ones
+	bytes  int           // total size of the page's entries
 }
 
 func (p *pager) run() (storage.LogsPage, error) {
@@ -82,8 +82,8 @@ func (p *pager) run() (storage.LogsPage, error) {
 	return p.page, err
 }
 
-// bounds gives the range of the page: that of the times, from the cursor on. A time
-// is looked for only where the cursor does not lie behind it.
+// bounds returns the range to scan: the query's time range, narrowed by its cursor. It skips the search for a time if
+// the cursor is already past the file that contains it.
 func (p *pager) bounds() (from, to place, err error) {
 	to = p.v.endPosition()
 	if p.q.Cursor != "" {
@@ -118,7 +118,7 @@ func (p *pager) bounds() (from, to place, err error) {
 	return from, to, nil
 }
 
-// piece takes the lines of the range that stand in one file.
+// piece scans the part of the range that is in the current file.
 func (p *pager) piece(from, to place) error {
 	if p.file == to.file && to.at == 0 {
 		return nil
@@ -140,7 +140,7 @@ func (p *pager) piece(from, to place) error {
 	return p.v.s.eachLine(logTable(f.path), f.r, p, p.add)
 }
 
-// Next implements record.Reader. A full page ends before a line that is there.
+// Next implements record.Reader. It ends a full page with a cursor only if another line exists.
 func (p *pager) Next() (line []byte, at int64, err error) {
 	line, at, err = p.lines.Next()
 	if err == nil && at == 0 && record.IsHeader(line, text.LogHeader) {
@@ -174,10 +174,9 @@ func (p *pager) cursorAt(oldest bool, at place) string {
 	return p.prefix(oldest) + name.String() + "." + strconv.FormatInt(name.Trimmed+at.at, 10)
 }
 
-// cursor reads the query's cursor: the name of a file, and an offset in it
-// where a line begins. An offset behind the end of a file that was closed since
-// counts on in the next one. Where the file has been removed since, what is left
-// of the log is newer. Offsets count the bytes that were trimmed from the file.
+// cursor resolves the query's cursor, which consists of a file name and the offset of a line. Offsets include any bytes
+// trimmed from the file. An offset past the end of a file that has since been closed continues in the next file. If the
+// file has been removed, the cursor resolves to the start of the next remaining file.
 func (p *pager) cursor() (place, error) {
 	rest, ok := strings.CutPrefix(p.q.Cursor, p.prefix(p.q.Oldest))
 	file, digits, dot := strings.Cut(rest, ".")
@@ -192,7 +191,7 @@ func (p *pager) cursor() (place, error) {
 		i, there = p.v.find(r.next)
 		at += logHeaderSize - r.end
 	}
-	if !there && p.v.Sequence > 0 { // there was a log
+	if !there && p.v.Sequence > 0 { // the log existed, so the file was removed
 		return place{i, 0}, nil
 	}
 	for n := i; there && n <= p.v.last(); n++ {
@@ -223,7 +222,7 @@ func (p *pager) cursor() (place, error) {
 	return place{}, badCursor(p.q.Cursor)
 }
 
-// full reports whether the page ends here. It has looked at one line at least.
+// full reports whether the page has reached a limit. A page always scans at least one line.
 func (p *pager) full() bool {
 	n, l := p.looked, &p.v.s.scan
 	return len(p.page.Entries) >= p.q.Limit || p.bytes >= l.bytes || n >= l.lines ||

@@ -15,15 +15,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// A log is read as if it were one list of lines: those of the closed files, of
-// log.tsv, and behind these the very lines that the flusher is going to append.
-// So an entry has its place before it is on disk: an offset in the file that is
-// being written, which counts on in the next one where that file is closed
-// before the entry's turn. A cursor is a direction, "n" or "o", the incarnation,
-// the file and the offset where the page before ended.
+// A log is read as one sequence of lines: the closed files, then log.tsv, then the exact lines that the flusher will
+// append. An entry therefore has a position before it is on disk. The position is an offset in the active file, and it
+// carries over into the next file if the active file is closed before the entry is flushed.
+//
+// A cursor consists of a direction ("n" or "o"), the incarnation, and the file and offset at which the previous page
+// ended.
 
-// place is where a line begins: the number of a file, oldest first, and an
-// offset in it. Offset 0 is before the file's first entry.
+// place is the position of a line: a file index, oldest first, and an offset in that file. Offset 0 precedes the file's
+// first entry.
 type place struct {
 	file int
 	at   int64
@@ -33,13 +33,13 @@ func (p place) compare(q place) int {
 	return cmp.Or(cmp.Compare(p.file, q.file), cmp.Compare(p.at, q.at))
 }
 
-// logView is a log at one moment. Closed files are opened when they are needed.
+// logView is a snapshot of a log. It opens closed files on demand.
 type logView struct {
 	view
 	s      *Store
 	o      *object
 	closed []logfile.Name
-	active logfile.Name // of log.tsv and what is pending behind it; zero without an entry
+	active logfile.Name // name of log.tsv with its pending lines; zero if there are no entries
 	files  map[int]*logFile
 
 	removed *removedLogFile
@@ -49,15 +49,15 @@ type logView struct {
 	opened int              // the number of closed files that the export has opened
 }
 
-// logFile is an open file of a log, the last one with what is pending.
+// logFile is an open log file. The active file includes the pending lines.
 type logFile struct {
 	path string
-	f    vfs.File // nil where there is none yet
+	f    vfs.File // nil if the file does not exist yet
 	r    io.ReaderAt
 	size int64
 }
 
-// viewLog gives the log of a view. The caller holds o.files since before that.
+// viewLog returns the log as of a view. The caller has held o.files since it took the view.
 func (s *Store) viewLog(o *object, at view) (*logView, error) {
 	v := &logView{view: at, s: s, o: o, files: map[int]*logFile{}}
 	a := &logFile{path: o.table(logKind).name}
@@ -81,13 +81,13 @@ func (s *Store) viewLog(o *object, at view) (*logView, error) {
 	return v, nil
 }
 
-// wholeLog reads log.tsv and, behind it, the lines that it does not hold yet. There may be many
-// of them, of which a page reads few.
+// wholeLog presents log.tsv followed by the pending lines as one io.ReaderAt. It avoids concatenating the pending
+// lines, because there can be many and a page reads only a few.
 type wholeLog struct {
 	f       vfs.File
-	disk    int64 // bytes of f
+	disk    int64 // size of f
 	pending [][]byte
-	ends    []int64 // where each of them ends
+	ends    []int64 // end offset of each element of pending
 	size    int64
 }
 
@@ -125,13 +125,13 @@ func (w *wholeLog) ReadAt(b []byte, at int64) (n int, err error) {
 	return n, nil
 }
 
-// nameActive gives log.tsv the name that it gets when it is closed: that of its first entry.
+// nameActive sets v.active to the name that log.tsv will get when it is closed, which depends on its first entry.
 func (v *logView) nameActive(a *logFile) error {
 	newest := int64(logfile.NoTime)
 	if n := len(v.closed); n > 0 {
 		var err error
 		if newest, err = v.s.endOfClosed(v.o, v.closed[n-1]); ofFile(err) {
-			newest = v.closed[n-1].Time // who reads that file is told
+			newest = v.closed[n-1].Time // readers of that file report the error
 		} else if err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func (v *logView) close() {
 	maps.Copy(v.files, v.held)
 	for _, f := range v.files {
 		if f.f != nil {
-			_ = f.f.Close() // it was read
+			_ = f.f.Close() // read-only
 		}
 	}
 }
@@ -169,15 +169,16 @@ func (v *logView) hold(name logfile.Name) {
 	v.held[i] = &logFile{path: path, f: f, r: f, size: size}
 }
 
-// done closes a closed file that was read to its end: there may be more than descriptors.
+// done releases a closed file that has been read completely. A log can have more files than the process has file
+// descriptors.
 func (v *logView) done(i int) {
 	if i < v.last() {
-		_ = v.files[i].f.Close() // it was read
+		_ = v.files[i].f.Close() // read-only
 		delete(v.files, i)
 	}
 }
 
-// last is the number of log.tsv.
+// last returns the index of log.tsv.
 func (v *logView) last() int { return len(v.closed) }
 
 func (v *logView) endPosition() place { return place{v.last(), v.files[v.last()].size} }
@@ -189,18 +190,19 @@ func (v *logView) name(i int) logfile.Name {
 	return v.active
 }
 
-// find gives the number of a file, or of the one that follows where it has been removed. One that is newer
-// than all is log.tsv, whose first entry counts by itself once the files before are removed.
+// find returns the index of a file, or of its successor if the file has been removed. A name that is newer than all
+// files refers to log.tsv, whose name can move back to the time of its own first entry once the earlier files are
+// removed.
 func (v *logView) find(n logfile.Name) (i int, there bool) {
 	i = sort.Search(len(v.closed), func(i int) bool { return v.closed[i].Compare(n) >= 0 })
 	return i, v.name(i).Compare(n) == 0 || i == v.last() && v.active != (logfile.Name{}) && v.active.Compare(n) < 0
 }
 
-// errGone says that the files are no longer those of the view.
+// errGone means that the files have changed since the view was taken.
 var errGone = errors.New("the files of the object have changed since the read began")
 
-// open opens a file of the view. A file of that name could also be one of the
-// object's next incarnation: while the lock is held and that has not begun, it is not.
+// open opens a file of the view. The object's next incarnation could have a file with the same name, so open checks the
+// incarnation while holding o.files.
 func (v *logView) open(i int) (*logFile, error) {
 	if f := v.files[i]; f != nil {
 		return f, nil
@@ -219,7 +221,7 @@ func (v *logView) open(i int) (*logFile, error) {
 	}
 	f, size, err := v.s.openWhole(path, vfs.Read)
 	if errors.Is(err, fs.ErrNotExist) {
-		o.log = nil // somebody else may have removed it
+		o.log = nil // the file may have been removed externally
 		return nil, errGone
 	}
 	if err != nil {
@@ -229,15 +231,14 @@ func (v *logView) open(i int) (*logFile, error) {
 	return v.files[i], nil
 }
 
-// current reports whether the files hold the incarnation that the view is of. The
-// caller holds o.files.
+// current reports whether the files still belong to the view's incarnation. The caller holds o.files.
 func (v *logView) current() bool {
 	now := v.o.snapshot()
 	return now.onDisk && now.Incarnation == v.Incarnation
 }
 
-// fileOf gives the last file that begins before t, -1 where there is none: an entry that counts
-// as of t is in it, or is the first one behind it.
+// fileOf returns the index of the last file that starts before t, or -1 if there is none. The first entry at or after t
+// is either in that file or immediately follows it.
 func (v *logView) fileOf(t int64) int {
 	if v.active != (logfile.Name{}) && v.active.Time < t {
 		return v.last()
@@ -245,8 +246,8 @@ func (v *logView) fileOf(t int64) int {
 	return sort.Search(v.last(), func(i int) bool { return v.closed[i].Time >= t }) - 1
 }
 
-// seek finds the first entry at which the running maximum is at least t, or
-// the end of the log. It reads one file, or a part of a closed one that was searched before.
+// seek returns the position of the first entry whose running maximum time is at least t, or the end of the log. It
+// reads at most one file, and only part of a closed file that is already indexed.
 func (v *logView) seek(t int64) (place, error) {
 	i := v.fileOf(t)
 	if i < 0 {
@@ -271,7 +272,7 @@ func (v *logView) seek(t int64) (place, error) {
 	})
 }
 
-// before gives the last known moment of a closed file that is before t.
+// before returns the last point before t in the time index of a closed file.
 func (v *logView) before(i int, f *logFile, t int64) (moment, error) {
 	v.o.files.Lock()
 	defer v.o.files.Unlock()
@@ -289,14 +290,14 @@ func (v *logView) before(i int, f *logFile, t int64) (moment, error) {
 	return list[max(n, 1)-1], nil
 }
 
-// eachTime calls use with each entry of a file from a moment on, and with the running maximum
-// of the times at it, until use gives false.
+// eachTime calls use for each entry of a file, starting at from, until use returns false. newest is the running maximum
+// of the times up to and including the entry.
 func (s *Store) eachTime(f *logFile, from moment, use func(m moment, newest int64) bool) error {
 	lines := record.ReadForward(f.r, from.at, f.size)
 	lines.Block = 4 << 10
 	return s.eachLine(logTable(f.path), f.r, lines, func(r row) (bool, error) {
 		t, ok := text.ParseTime(r.cols[1])
-		if r.how == text.ByHand { // of a line that the store wrote nothing else needs a look
+		if r.how == text.ByHand { // only hand-edited lines need full validation
 			_, ok = text.ParseEntry(r.cols, r.how)
 		}
 		if !ok {

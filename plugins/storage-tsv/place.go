@@ -12,7 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// awaitFlusher waits until the files of a deleted object are gone, and nothing of it is on its way. No commit of it comes meanwhile.
+// awaitFlusher waits until the flusher has processed all pending commits of the deleted object and removed its files.
+// The import blocks new commits to the object.
 func (in *importer) awaitFlusher() error {
 	s := in.s
 	for in.before != nil && in.before.snapshot().all > 0 {
@@ -29,8 +30,8 @@ func (in *importer) awaitFlusher() error {
 	return nil
 }
 
-// commit makes the import an object. From its row on there is no way back: where
-// what follows fails the store ends, and the next start goes on with it.
+// commit turns the imported files into an object. Writing the row is the commit point: if a later step fails, the store
+// stops and the next startup finishes the import.
 func (in *importer) commit() error {
 	s := in.s
 	if err := s.enter(); err != nil {
@@ -45,7 +46,7 @@ func (in *importer) commit() error {
 	defer o.files.Unlock()
 	s.rowsMu.Lock()
 	defer s.rowsMu.Unlock()
-	s.uploads.preparing.Lock() // no upload makes a folder in the place of one that is renamed to it
+	s.uploads.preparing.Lock() // stops an upload from creating a folder at a rename target
 	defer s.uploads.preparing.Unlock()
 	if err := in.clear(); err != nil {
 		return err
@@ -80,8 +81,9 @@ func (in *importer) commit() error {
 	return nil
 }
 
-// clear removes the folders of a deleted object, which are empty, and quarantines what else stands where those of the import
-// belong: it is no object's. Uploads that lie there are forgotten, the whole ones and the others.
+// clear frees the names of the import's target folders. It removes the empty folders of a deleted object and
+// quarantines anything else, which belongs to no object. Uploads in those folders are forgotten, whether or not they
+// are complete.
 func (in *importer) clear() error {
 	s := in.s
 	for k := range allKinds {
@@ -107,8 +109,7 @@ func (in *importer) clear() error {
 	return s.syncDamaged()
 }
 
-// placeImport renames the folders of an import into place, those that are not
-// there yet.
+// placeImport renames an import's folders into place, skipping those that were already renamed.
 func (s *Store) placeImport(name id.Object) error {
 	for k := range allKinds {
 		if err := vfs.UnlessMissing(s.fs.Rename(k.importDir(name), k.dir(name))); err != nil {
@@ -121,8 +122,7 @@ func (s *Store) placeImport(name id.Object) error {
 	return vfs.UnlessMissing(s.fs.Remove(importMarker(name)))
 }
 
-// finishImports brings the imports to their end that a process before began, or
-// removes what is left of them.
+// finishImports completes or rolls back the imports that a previous process left unfinished.
 func (s *Store) finishImports() error {
 	names, err := s.fs.ReadDir("incoming")
 	if err != nil {

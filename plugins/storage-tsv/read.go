@@ -19,7 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// Objects implements storage.Storage, from memory.
+// Objects implements storage.Storage. It does no I/O.
 func (s *Store) Objects(_ context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error) {
 	if err := s.enter(); err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func (s *Store) Sizes(ctx context.Context, names []id.Object) ([]int64, error) {
 	return sizes, nil
 }
 
-// size adds up an object's files, and what they do not hold yet.
+// size returns the total size of an object's files and pending commits.
 func (s *Store) size(o *object) (size int64, err error) {
 	o.files.Lock()
 	defer o.files.Unlock()
@@ -86,17 +86,18 @@ func (s *Store) size(o *object) (size int64, err error) {
 	return size, nil
 }
 
-// object gives an object, or for a name that there is none of one without a commit.
+// object returns the named object, or an empty placeholder if it does not exist.
 func (s *Store) object(name id.Object) *object {
 	if o := s.objects.get(name); o != nil {
 		return o
 	}
-	o := &object{id: name, held: 1} // so that no file is looked for
+	o := &object{id: name, held: 1} // differs from the tip's incarnation, so no files are read
 	o.tip.Object = name
 	return o
 }
 
-// reading reads of an object while the store is open, unless the query is invalid. On an error the answer is empty.
+// reading calls read on an object while keeping the store open. If invalid is not nil, it returns that error instead.
+// The result is the zero value on any error.
 func reading[T any](s *Store, op string, name id.Object, invalid error, read func(*object) (T, error)) (none T, err error) {
 	if err := s.enter(); err != nil {
 		return none, err
@@ -112,8 +113,8 @@ func reading[T any](s *Store, op string, name id.Object, invalid error, read fun
 	return answer, nil
 }
 
-// readError gives the error of a read that the disk failed its kind. A read that repairs the
-// end of a file syncs the copy of what it cuts off; where that fails the store ends.
+// readError converts a read failure into an errs.Error. A read can also fail in an fsync, when it quarantines the torn
+// end of a file. In that case readError stops the store.
 func (s *Store) readError(op string, o id.Object, err error) error {
 	if e, ok := errors.AsType[*errs.Error](err); ok {
 		return e
@@ -122,7 +123,8 @@ func (s *Store) readError(op string, o id.Object, err error) error {
 		s.failStop(fe)
 	}
 	if errors.Is(err, errGone) {
-		return errs.Wrap(errs.Unavailable, op, err, "Object %q lost a part of its log, changed many files, or ended, while it was read. Try again.", o)
+		return errs.Wrap(errs.Unavailable, op, err,
+			"Object %q lost a part of its log, changed many files, or ended, while it was read. Try again.", o)
 	}
 	return errs.Wrap(errs.Unavailable, op, err, "The data of object %q cannot be read.", o)
 }
@@ -138,17 +140,17 @@ func (s *Store) Versions(_ context.Context, q storage.VersionsQuery) ([]storage.
 	})
 }
 
-// versionLines gives versions, newest first: those that are not flushed, with
-// their text, which is not the caller's to change, then without it the lines of metadata.tsv from its end. A replay may have
-// written a number twice; numbers only fall on the way.
+// versionLines returns versions, newest first. Pending versions come first and include their source, which the caller
+// must not modify. The rest are read backward from metadata.tsv and have no source. A replay may have written a version
+// twice, so only strictly decreasing numbers are returned.
 func (s *Store) versionLines(o *object, before uint64, limit int) ([]storage.Version, error) {
-	o.files.Lock() // a round of the flusher is either before the view or after it
+	o.files.Lock() // excludes a concurrent flush
 	defer o.files.Unlock()
 	v := o.snapshot()
 	return s.versionsIn(o, &v, before, limit)
 }
 
-// versionsIn is versionLines for a caller that holds o.files since before the view.
+// versionsIn is like versionLines, but the caller has held o.files since it took the view.
 func (s *Store) versionsIn(o *object, at *view, before uint64, limit int) (list []storage.Version, err error) {
 	take := func(v *storage.Version) (end error) {
 		if before == 0 || v.Number < before {
@@ -188,7 +190,7 @@ func (s *Store) Version(_ context.Context, name id.Object, number uint64) (stora
 		}
 		if len(list) == 1 && list[0].Number == number && number > 0 {
 			v = list[0]
-			if v.Text != nil { // its file may not have it yet
+			if v.Text != nil { // still pending, so the file may not exist yet
 				v.Text = slices.Clone(v.Text)
 				return v, nil
 			}
@@ -200,9 +202,8 @@ func (s *Store) Version(_ context.Context, name id.Object, number uint64) (stora
 	})
 }
 
-// versionText reads the text of a version of one of the object's incarnations. Where it is
-// not that version's and the incarnation has ended meanwhile, the error is errGone; else
-// the damage is reported, and the error is errs.Corrupt.
+// versionText reads the source of a version in the given incarnation. On a hash mismatch, it returns errGone if the
+// incarnation has ended. Otherwise it reports the damage and returns errs.Corrupt.
 func (s *Store) versionText(o *object, incarnation uint64, v *storage.Version) ([]byte, error) {
 	name := versionPath(o, v.Number)
 	b, err := vfs.ReadAll(s.fs, name)
@@ -216,11 +217,11 @@ func (s *Store) versionText(o *object, incarnation uint64, v *storage.Version) (
 	return nil, errs.New(errs.Corrupt, "", "The text of version %d of object %q in %s does not match its hash.", v.Number, o.id, name)
 }
 
-// Files implements storage.Storage: the lines of index.tsv, the last of a name
-// wins, then the commits that are not there yet.
+// Files implements storage.Storage. It reads index.tsv, where the last line for a name wins, and applies the pending
+// commits.
 func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.File, err error) {
 	return reading(s, "storage.Files", q.Object, storage.CheckLimit(q.Limit), func(o *object) ([]storage.File, error) {
-		o.files.Lock() // a round of the flusher is either before the view or after it
+		o.files.Lock() // excludes a concurrent flush
 		v := o.snapshot()
 		files, err := s.listFiles(o.table(fileKind), &v)
 		o.files.Unlock()
@@ -233,8 +234,8 @@ func (s *Store) Files(_ context.Context, q storage.FilesQuery) (list []storage.F
 	})
 }
 
-// listFiles gives the files of a view in the order of their names: the pending ones with their uploads, tombstones
-// if they are not forgotten. The caller holds o.files since before the view.
+// listFiles returns the files of a view, sorted by name. Pending files include their upload IDs. Tombstones are
+// included unless they are forgotten. The caller has held o.files since it took the view.
 func (s *Store) listFiles(index table, v *view) (list []storage.FileChange, err error) {
 	files := map[string]storage.FileChange{}
 	if v.onDisk {
@@ -260,9 +261,10 @@ func (s *Store) ReadFile(_ context.Context, name id.Object, file string, from in
 			return g, errs.New(errs.NotFound, "", "Object %q has no file %q.", name, file)
 		case from < 0 || from > g.Size:
 			if c != nil {
-				_ = c.Close() // it was not read
+				_ = c.Close() // read-only
 			}
-			return g, errs.New(errs.Invalid, "bad_offset", "File %q of object %q has %d bytes; it cannot be read from %d.", file, name, g.Size, from)
+			return g, errs.New(errs.Invalid, "bad_offset",
+				"File %q of object %q has %d bytes; it cannot be read from %d.", file, name, g.Size, from)
 		}
 		r, err = s.fileReader(o, &g, c, from)
 		return g, err
@@ -276,11 +278,11 @@ func (s *Store) ReadUpload(_ context.Context, name id.Object, upload string) (u 
 		var f vfs.File
 		known := s.unused(name, upload)
 		if known != nil {
-			if f, err = s.openThere(uploadPath(name, upload)); err != nil { // without the lock, which each commit takes
+			if f, err = s.openThere(uploadPath(name, upload)); err != nil { // opened outside the lock, which commits need
 				return u, err
 			}
 		}
-		if f == nil { // also where a commit has used it meanwhile, and its name is gone
+		if f == nil { // includes an upload that was just committed and renamed
 			return u, errs.New(errs.NotFound, "no_upload", "There is no upload %q of object %q.", upload, name)
 		}
 		content := &reader{s: s, object: name, f: f, size: known.Size, want: known.Hash, corrupt: func(why string) error {
@@ -292,10 +294,10 @@ func (s *Store) ReadUpload(_ context.Context, name id.Object, upload string) (u 
 	return u, r, err
 }
 
-// openFile gives what is known of a file, without a hash where there is none, and
-// its bytes as they are at this moment, nil where they are missing.
+// openFile returns a file's metadata and opens its current content. The hash is empty if the file does not exist, and c
+// is nil if the content is missing.
 func (s *Store) openFile(o *object, name string) (g storage.File, c vfs.File, err error) {
-	o.files.Lock() // a round of the flusher is either before this or after it
+	o.files.Lock() // excludes a concurrent flush
 	defer o.files.Unlock()
 	v := o.snapshot()
 	newest, _ := newestFiles(v.pending)
@@ -322,8 +324,8 @@ func (s *Store) openFile(o *object, name string) (g storage.File, c vfs.File, er
 	return g, c, err
 }
 
-// openBytes opens the bytes of a file; nil where they are missing. Those of a pending upload may have been
-// renamed by the process before, or in a round that failed.
+// openBytes opens a file's content, or returns nil if it is missing. It tries both names of a pending upload, because
+// the previous process or a failed round may already have renamed it.
 func (s *Store) openBytes(o *object, f *storage.FileChange) (vfs.File, error) {
 	if f.Upload != "" {
 		if c, err := s.openThere(uploadPath(o.id, f.Upload)); c != nil || err != nil {
@@ -333,21 +335,20 @@ func (s *Store) openBytes(o *object, f *storage.FileChange) (vfs.File, error) {
 	return s.openThere(o.filePath(f.Name))
 }
 
-// reader reads bytes that stay as they are while they are open, and compares them
-// with what was stored. The last bytes of others are not given, so that nobody who
-// counts the bytes takes them for whole.
+// reader reads content that is immutable while open, and verifies its size and hash. On a mismatch it withholds the
+// final bytes, so that a client that only counts bytes cannot mistake corrupt content for a complete file.
 type reader struct {
 	s       *Store
 	object  id.Object
 	f       vfs.File
 	at      int64
 	size    int64
-	want    string                 // the hash
-	hash    hash.Hash              // of what was read, where that began at 0; else nil
-	corrupt func(why string) error // gives the error of bytes that are not what was stored
+	want    string                 // expected hash
+	hash    hash.Hash              // hash of the bytes read so far; nil unless reading began at offset 0
+	corrupt func(why string) error // builds the error for corrupt content
 }
 
-// fileReader reads a file from an offset on; c is nil where its bytes are missing.
+// fileReader returns a reader for a file, starting at offset from. c is nil if the content is missing.
 func (s *Store) fileReader(o *object, g *storage.File, c vfs.File, from int64) (io.ReadCloser, error) {
 	r := &reader{s: s, object: o.id, f: c, at: from, size: g.Size, want: g.Hash, corrupt: func(why string) error {
 		s.badContent(o, fileKind, o.filePath(g.Name), why)

@@ -15,17 +15,17 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// replay is the journal.Reader of a start.
+// replay is the journal.Reader used at startup.
 type replay struct {
 	journal.Found
 	s        *Store
-	replayed int                  // commits
-	boot     uint64               // the highest of this station's boots that an entry names
-	entries  map[*object]entryIDs // the log entries that became pending
+	replayed int                  // number of commits replayed
+	boot     uint64               // this station's highest boot number in a log entry
+	entries  map[*object]entryIDs // log entries that became pending
 }
 
-// readJournal reads the journal: what the files are not known to hold becomes
-// pending, as if it had just been committed.
+// readJournal replays the journal. Every commit that is not known to be in the object's files becomes pending, as if it
+// had just been committed.
 func (s *Store) readJournal() error {
 	r := &s.start
 	*r = replay{s: s, entries: map[*object]entryIDs{}}
@@ -50,8 +50,8 @@ func (s *Store) readJournal() error {
 	if r.Segments == 0 {
 		return nil
 	}
-	// The rows that were read may never have reached the disk, and segments are
-	// about to be dropped because of them.
+	// The rows just read may exist only in the page cache. Make them durable before a checkpoint relies on them to
+	// remove segments.
 	return s.rewriteRows()
 }
 
@@ -74,7 +74,7 @@ func (r *replay) Apply(c *storage.Commit) error {
 	}
 	for i := range c.Files {
 		f := &c.Files[i]
-		if _, ok := parseUploadID(f.Upload); !f.Deleted && !ok { // it is a part of a path
+		if _, ok := parseUploadID(f.Upload); !f.Deleted && !ok { // the ID becomes part of a path
 			return errs.New(errs.Invalid, "no_upload", "There is no upload %q of object %q.", f.Upload, c.Object)
 		}
 	}
@@ -88,7 +88,7 @@ func (r *replay) Apply(c *storage.Commit) error {
 		s.objects.add(o)
 	}
 	if o.tip.Sequence == 0 {
-		o.held = c.Incarnation // also of an object whose row is lost: its files are kept
+		o.held = c.Incarnation // keeps the files of an object whose row was lost
 	}
 	if c.Sequence != o.tip.Sequence+1 {
 		s.log.Warn("commits of an object are missing in the journal", "object", c.Object, "from", o.tip.Sequence+1, "to", c.Sequence-1)
@@ -100,7 +100,7 @@ func (r *replay) Apply(c *storage.Commit) error {
 	if !o.queued {
 		o.queued = true
 		s.dirt.changed.add(o)
-		// The process before may have made files whose names it has not synced.
+		// The previous process may have created files without syncing their directories.
 		for k := range o.touched {
 			o.touched[k].names = true
 		}
@@ -116,9 +116,8 @@ func (r *replay) Apply(c *storage.Commit) error {
 	return nil
 }
 
-// settle brings what became pending in line with what the flusher of the
-// process before had written already, so that nothing stands twice and nothing
-// older comes to stand above something newer.
+// settle reconciles the pending commits with the data that the previous process had already flushed, so that no log
+// entry is duplicated and no older value overwrites a newer one.
 func (r *replay) settle() error {
 	s := r.s
 	for o, ids := range r.entries {
@@ -141,24 +140,24 @@ func (r *replay) settle() error {
 	return nil
 }
 
-// entryIDs are ids of entries as the first columns of their lines show them.
+// entryIDs is a set of log entry IDs, formatted as in the first column of a log line.
 type entryIDs map[string]bool
 
-// cutLog takes from the end of an object's log what the flusher had written of
-// commits that are pending again, so that no entry stands twice: back to the
-// last valid line whose entry is not one of those, or that a person wrote.
-// Garbage that a power cut left there is quarantined. Where lines of pending
-// entries may stand before one that is kept, because a person wrote it or
-// because the journal lost it, they are taken from the pending ones instead. So
-// are those that stand in a closed file, where the object's row was lost.
+// cutLog prevents duplicate log entries after a replay. It truncates the entries of pending commits from the end of
+// log.tsv, back to the last valid line that is either not pending or hand-written. Garbage left there by a power cut is
+// quarantined.
+//
+// Pending entries can also precede a line that must be kept, because that line is hand-written or the journal lost its
+// commit. They can also be in a closed file, if the object's row was lost. Such entries stay in the log and are removed
+// from the pending commits instead.
 func (s *Store) cutLog(o *object, ids entryIDs, journalDamaged bool) error {
 	if !o.snapshot().onDisk {
-		return nil // of an older incarnation: the flusher drops it
+		return nil // the log belongs to an older incarnation, and the flusher will remove it
 	}
 	name := o.table(logKind).name
 	if there, err := s.exists(name); err != nil {
 		return err
-	} else if !there { // log.tsv is not made here
+	} else if !there { // avoid creating log.tsv
 		return s.dropKept(o, ids)
 	}
 	f, size, err := s.openWhole(name, vfs.Write)
@@ -176,8 +175,8 @@ func (s *Store) cutLog(o *object, ids entryIDs, journalDamaged bool) error {
 	return s.dropKept(o, ids)
 }
 
-// endOfKept finds where the log is cut. Sure says that it then ends in an entry that is
-// not pending, so that none before it is.
+// endOfKept returns the offset at which to truncate the log. sure reports that the last remaining entry is not pending,
+// which implies that no earlier entry is.
 func (s *Store) endOfKept(name string, f vfs.File, size int64, ids entryIDs) (cut int64, sure bool, err error) {
 	cut = size
 	t := logTable(name)
@@ -187,7 +186,7 @@ func (s *Store) endOfKept(name string, f vfs.File, size int64, ids entryIDs) (cu
 			return err
 		}
 		if err != nil {
-			return io.EOF // it was logged, and without a copy the line stays
+			return io.EOF // already logged; keep the line, since it has no copy
 		}
 		cut = at
 		return nil
@@ -206,8 +205,8 @@ func (s *Store) endOfKept(name string, f vfs.File, size int64, ids entryIDs) (cu
 	return cut, sure, err
 }
 
-// dropKept removes from the pending log lines those that the log still holds. It looks at
-// no more lines than twice as many as are pending, and some.
+// dropKept removes the pending log lines that are already in the log. It scans at most twice as many lines as are
+// pending, plus a margin.
 func (s *Store) dropKept(o *object, ids entryIDs) error {
 	l, err := s.listLog(o)
 	if err != nil {
@@ -215,7 +214,7 @@ func (s *Store) dropKept(o *object, ids entryIDs) error {
 	}
 	kept, left := entryIDs{}, 2*len(ids)+1000
 	t := o.table(logKind)
-	t.left = func(io.ReaderAt, int64, []byte) error { left--; return nil } // whoever reads the log is told
+	t.left = func(io.ReaderAt, int64, []byte) error { left--; return nil } // readers of the log report the damage
 	for i := len(l.closed); i >= 0 && left > 0; i-- {
 		if i < len(l.closed) {
 			t.name = o.closedPath(l.closed[i])
@@ -251,20 +250,19 @@ func (s *Store) dropKept(o *object, ids entryIDs) error {
 	return nil
 }
 
-// dropOlder removes from the pending changes those that the files hold
-// a later one of. The journal lost that one, the flusher had written it: putting
-// the older value above it would leave half of its commit.
+// dropOlder removes the pending changes for which the files already have a newer value. This happens if a commit was
+// flushed and then lost from the journal. Overwriting it with older values would leave it partially applied.
 func (s *Store) dropOlder(o *object) error {
 	keys, files := map[string]hlc.Stamp{}, map[string]hlc.Stamp{}
 	hold := func(held map[string]hlc.Stamp, name string, stamp hlc.Stamp) {
 		held[name] = stamp
-		s.observe(stamp.Time) // a lost commit's stamp is not given again
+		s.observe(stamp.Time) // never reissue the stamp of a lost commit
 	}
 	err := s.readState(o, func(v *stateView) error {
 		return s.eachChange(v, false, func(c storage.StateChange) { hold(keys, c.Key, c.Stamp) })
 	})
 	v := o.snapshot()
-	if v.onDisk { // nobody else is there yet
+	if v.onDisk { // no lock needed during startup
 		err = errors.Join(err, s.eachFile(o.table(fileKind), func(g storage.File) { hold(files, g.Name, g.Stamp) }))
 	}
 	for i := range v.pending {

@@ -14,8 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// Load implements storage.Storage: the files of state, oldest first, then the
-// commits that are not there yet.
+// Load implements storage.Storage. It merges the state files with the pending commits.
 func (s *Store) Load(_ context.Context, name id.Object) (storage.Object, error) {
 	return reading(s, "storage.Load", name, nil, func(o *object) (out storage.Object, err error) {
 		err = s.readState(o, func(v *stateView) error {
@@ -26,7 +25,7 @@ func (s *Store) Load(_ context.Context, name id.Object) (storage.Object, error) 
 	})
 }
 
-// eachKept calls use with all that an object holds but the tombstones that are forgotten.
+// eachKept calls use for every key of an object, except for forgotten tombstones.
 func (s *Store) eachKept(v *stateView, use func(storage.StateChange)) error {
 	return s.eachChange(v, true, func(c storage.StateChange) {
 		if !v.forgot(c.Deleted, c.Stamp) {
@@ -35,8 +34,7 @@ func (s *Store) eachKept(v *stateView, use func(storage.StateChange)) error {
 	})
 }
 
-// eachChange calls use with all that an object holds, in the order of the keys'
-// bytes, tombstones included.
+// eachChange calls use for every key of an object in bytewise order, including tombstones.
 func (s *Store) eachChange(v *stateView, pending bool, use func(storage.StateChange)) error {
 	next, err := s.state(v, keyRange{}, pending)
 	if err != nil {
@@ -54,8 +52,8 @@ func (s *Store) eachChange(v *stateView, pending bool, use func(storage.StateCha
 	}
 }
 
-// State implements storage.Storage. Of each sorted file it reads a few blocks,
-// found by halving; state.tsv, which is small, it reads whole.
+// State implements storage.Storage. It uses binary search to read only a few blocks of each sorted file, and reads the
+// small state.tsv in full.
 func (s *Store) State(_ context.Context, q storage.StateQuery) (storage.StatePage, error) {
 	return reading(s, "storage.State", q.Object, storage.CheckLimit(q.Limit), func(o *object) (page storage.StatePage, err error) {
 		err = s.readState(o, func(v *stateView) (err error) {
@@ -92,30 +90,28 @@ func (s *Store) statePage(v *stateView, q storage.StateQuery) (page storage.Stat
 	}
 }
 
-// keyRange is the keys that begin with prefix and are greater than after.
+// keyRange selects the keys that start with prefix and are greater than after.
 type keyRange struct{ prefix, after string }
 
-// before reports whether the key lies before the range. In the order of the keys, the
-// range ends at the first that does not and has another prefix.
+// before reports whether key sorts before the range. The range ends at the first later key that lacks the prefix.
 func (r keyRange) before(key string) bool { return key <= r.after || key < r.prefix }
 
-// item is one key with its value: a line of a file, or a pending change.
+// item is a key and its value, from either a file or a pending change.
 type item struct {
 	storage.StateChange
-	line []byte // whole, without its newline; of a file alone
-	at   int64  // where it stands
+	line []byte // complete line without its newline; nil for a pending change
+	at   int64  // offset of the line
 }
 
-// run gives items in the order of their keys, each key once. Behind the last the
-// error is io.EOF.
+// run is an iterator over items in key order, with each key at most once. It returns io.EOF after the last item.
 type run func() (item, error)
 
-// badLine is told of each line that cannot be taken.
+// badLine is called for each unreadable line.
 type badLine func(t *stateFile, at int64, line []byte, how text.Verdict)
 
-// lines gives the items of a file from an offset on, as they stand.
+// lines iterates over the items in file order, starting at offset from.
 func (t *stateFile) lines(from int64, block int, bad badLine) run {
-	lines := record.ReadForward(t.f, from, t.size) // which uses no memory twice: the items stay
+	lines := record.ReadForward(t.f, from, t.size) // never reuses its buffer, so items stay valid
 	lines.Block = block
 	var cols [text.StateColumns][]byte
 	return func() (item, error) {
@@ -125,12 +121,12 @@ func (t *stateFile) lines(from int64, block int, bad badLine) run {
 				return item{}, err
 			}
 			if isSeal(line) || len(line) == 0 || at == 0 && record.IsHeader(line, text.StateHeader) {
-				continue // lines may have been added behind the seal
+				continue // lines may follow the seal
 			}
 			how := text.Split(line, cols[:])
 			if how != text.Damaged {
 				c, ok := text.ParseChange(cols[:], how)
-				if ok && how == text.ByHand { // it becomes one with a checksum
+				if ok && how == text.ByHand { // re-encode it with a checksum
 					line = bytes.TrimSuffix(text.Seal(text.AppendChange(nil, &c), 0), []byte{'\n'})
 				}
 				if ok {
@@ -142,8 +138,8 @@ func (t *stateFile) lines(from int64, block int, bad badLine) run {
 	}
 }
 
-// run gives a file's items whose keys are not before the range, in order. One whose order is not to be
-// relied on is read whole.
+// run iterates in key order over the items that are not before the range. It reads the entire file if the file is not
+// known to be sorted.
 func (t *stateFile) run(keys keyRange, bad badLine) (run, error) {
 	if t.sorted {
 		return t.sortedRun(keys, bad)
@@ -190,13 +186,13 @@ func (t *stateFile) sortedRun(keys keyRange, bad badLine) (run, error) {
 	}, nil
 }
 
-// seekBlock is the stretch of a file that seek leaves to be read line by line.
+// seekBlock is the range size at which seek stops bisecting and leaves the rest to a linear scan.
 const seekBlock = 4 << 10
 
-// seek finds an offset where a line begins, before which all keys lie before the
-// range, by halving: each step reads the first whole line behind the middle.
+// seek uses binary search to find a line offset such that all earlier keys are before the range. Each probe reads the
+// first complete line after the midpoint.
 func (t *stateFile) seek(keys keyRange) (int64, error) {
-	low, high := "", "" // keys that the probes found
+	low, high := "", "" // bounds found by the probes
 	from, to := int64(0), t.size
 	for to-from > seekBlock {
 		half := from + (to-from)/2
@@ -220,7 +216,7 @@ func (t *stateFile) seek(keys keyRange) (int64, error) {
 	return from, nil
 }
 
-// behind gives the item of the first whole line that begins behind an offset.
+// behind returns the item on the first complete line that starts after offset at.
 func (t *stateFile) behind(at int64) (item, error) {
 	rest := record.ReadForward(t.f, at, t.size)
 	rest.Block = 1 << 10
@@ -228,12 +224,11 @@ func (t *stateFile) behind(at int64) (item, error) {
 	if err != nil {
 		return item{}, err
 	}
-	// Who reads on reports what is damaged.
+	// Ignore damage here. A sequential scan reports it.
 	return t.lines(at+int64(len(line))+1, 1<<10, func(*stateFile, int64, []byte, text.Verdict) {})()
 }
 
-// inMemory gives items that stand oldest first in the order of their keys, of each
-// key the last.
+// inMemory sorts items, which must be ordered oldest first, and iterates over the newest item of each key.
 func inMemory(items []item) run {
 	slices.SortStableFunc(items, func(a, b item) int { return strings.Compare(a.Key, b.Key) })
 	at := 0
@@ -249,8 +244,8 @@ func inMemory(items []item) run {
 	}
 }
 
-// pendingRun gives the changes that no file holds yet. Of a key that changes all the
-// time there may be thousands: it looks at each, and keeps and sorts the newest alone.
+// pendingRun iterates over the pending state changes. A hot key can have thousands of them, so pendingRun keeps only
+// the newest change of each key before sorting.
 func pendingRun(pending []change, keys keyRange) run {
 	var items []item
 	seen := map[string]struct{}{}
@@ -269,16 +264,15 @@ func pendingRun(pending []change, keys keyRange) run {
 	next := inMemory(items)
 	return func() (item, error) {
 		it, err := next()
-		it.Value = slices.Clone(it.Value) // the store's own goes on
+		it.Value = slices.Clone(it.Value) // the store still uses the original
 		return it, err
 	}
 }
 
-// merged gives the items of several runs as one; of the items of one key it
-// gives that of the first run.
+// merged merges several runs into one. If more than one run has a key, the first run wins.
 func merged(runs ...run) run {
-	heads := make([]item, len(runs)) // without a key behind a run's last
-	spent := make([]bool, len(runs)) // the head has been given, or a newer one in its place
+	heads := make([]item, len(runs)) // the key is empty once a run is exhausted
+	spent := make([]bool, len(runs)) // the head was returned or superseded
 	for i := range spent {
 		spent[i] = true
 	}
@@ -306,7 +300,7 @@ func merged(runs ...run) run {
 	}
 }
 
-// state gives what an object holds of a range of keys, tombstones included.
+// state iterates over an object's keys from the start of a range, including tombstones.
 func (s *Store) state(v *stateView, keys keyRange, pending bool) (run, error) {
 	var runs []run
 	if pending {

@@ -24,10 +24,9 @@ const (
 
 var objectsTable = table{name: objectsFile, header: objectsHeader, columns: objectsColumns}
 
-// readStation reads whose folder it is and how often it has been opened, and
-// raises that by one in memory. Where the boot number is lost, the clock's
-// seconds stand in for it: more than any folder has been opened, so that it
-// still rises and no entry id is used twice.
+// readStation validates the folder's owner and format, and sets s.boot to the stored boot number plus one. If the boot
+// number is lost, it continues from the current Unix time in seconds. That exceeds any real boot count, so the number
+// still increases and no entry ID is reused.
 func (s *Store) readStation() error {
 	values, found, err := s.stationValues()
 	if err != nil {
@@ -49,13 +48,13 @@ func (s *Store) readStation() error {
 	}
 	s.boot = last + 1
 	if !found && !ok && last == 0 {
-		// First of all, so that a folder without it is one that has lost it.
+		// Write station.tsv before any data, so that a folder with data but no station.tsv must have lost it.
 		return s.writeStation()
 	}
 	return nil
 }
 
-// stationValues reads station.tsv; found says that it is there.
+// stationValues reads station.tsv. found reports whether the file exists.
 func (s *Store) stationValues() (values map[string]string, found bool, err error) {
 	values = map[string]string{}
 	typed := map[string]string{}
@@ -72,13 +71,13 @@ func (s *Store) stationValues() (values map[string]string, found bool, err error
 		}
 		return ok, nil
 	})
-	if s.damage.count() == bad { // else it may be a part of a line, and a boot number must not fall
+	if s.damage.count() == bad { // otherwise a typed line may be a fragment, which could lower the boot number
 		maps.Copy(values, typed)
 	}
 	return values, !errors.Is(err, fs.ErrNotExist), vfs.UnlessMissing(err)
 }
 
-// keeping gives a table of which what cannot be read is copied, since it is going to be rewritten.
+// keeping returns t configured to quarantine unreadable lines. It is for tables that are about to be rewritten.
 func (s *Store) keeping(t table) table {
 	t.left = func(f io.ReaderAt, at int64, line []byte) error {
 		return s.quarantineBytes(t.name, f, at, line, "it cannot be read")
@@ -86,7 +85,7 @@ func (s *Store) keeping(t table) table {
 	return t
 }
 
-// typedValue says of a line without checksum whether a person may have meant it.
+// typedValue reports whether a value without a checksum is a plausible hand edit.
 func typedValue(name string, value []byte) bool {
 	if name == "station" {
 		_, err := id.ParseStation(string(value))
@@ -121,7 +120,8 @@ func (s *Store) writeStation() error {
 	return vfs.Replace(s.fs, stationFile, b, true)
 }
 
-// raiseBoot has no boot given out up to one that an entry names. The caller holds rowsMu.
+// raiseBoot durably ensures that future boot numbers exceed named, a boot number found in a log entry. The caller holds
+// rowsMu.
 func (s *Store) raiseBoot(named uint64) error {
 	if named <= max(s.boot, s.bootFloor) {
 		return nil
@@ -130,8 +130,7 @@ func (s *Store) raiseBoot(named uint64) error {
 	return s.writeStation()
 }
 
-// readObjects reads the objects and what their files hold. A folder's first
-// start makes the file, so that one which is missing later has been lost.
+// readObjects loads objects.tsv. The first startup creates that file, so if it is missing later, it was lost.
 func (s *Store) readObjects() error {
 	bad := s.damage.count()
 	err := s.eachRow(s.keeping(objectsTable), false, func(r row) (bool, error) {
@@ -151,7 +150,8 @@ func (s *Store) readObjects() error {
 	before := s.rows
 	if s.rows = uint64(s.objects.len()); s.rows < before {
 		s.damage.lines.Add(1)
-		s.log.Warn("damage: rows of objects are lost, of which the file shows no trace", "file", objectsFile, "rows", s.rows, "at_the_last_start", before)
+		s.log.Warn("damage: rows of objects are lost, of which the file shows no trace",
+			"file", objectsFile, "rows", s.rows, "at_the_last_start", before)
 	}
 	if s.damage.count() == bad {
 		return nil
@@ -159,7 +159,7 @@ func (s *Store) readObjects() error {
 	return s.rescueRows()
 }
 
-// rescueRows puts lost rows back.
+// rescueRows reconstructs lost rows and rewrites objects.tsv.
 func (s *Store) rescueRows() error {
 	if err := s.rescue(); err != nil {
 		return err
@@ -168,7 +168,7 @@ func (s *Store) rescueRows() error {
 	return s.rewriteRows()
 }
 
-// place puts an object as its row says into memory.
+// place creates or updates the in-memory object for a row.
 func (s *Store) place(t tip) *object {
 	o := s.objects.get(t.Object)
 	if o == nil {
@@ -180,10 +180,9 @@ func (s *Store) place(t tip) *object {
 	return o
 }
 
-// rescue is for a lost row: it looks for objects in the folders, which no other
-// start does, and takes their heads from their versions. What it cannot know is
-// the incarnation, for which it takes 1 where no row says more, and the sequence,
-// which goes on from the journal or from the row that is left. Nor can it know when the object is due: see lostDue.
+// rescue reconstructs lost rows by scanning the object folders, which a normal startup never does. The head comes from
+// the object's versions. The other fields cannot be recovered from the files: the incarnation defaults to 1, the
+// sequence continues from the journal or a surviving row, and the due time is set to lostDue.
 func (s *Store) rescue() error {
 	for k := range allKinds {
 		names, err := s.fs.ReadDir(k.folder())
@@ -197,7 +196,7 @@ func (s *Store) rescue() error {
 			}
 			if k == fileKind {
 				if flushed, err := s.exists(k.dir(name) + "/" + indexFile); !flushed && (err == nil || ofFile(err)) {
-					continue // uploads alone: no commit
+					continue // the folder has only uncommitted uploads
 				}
 			}
 			o := s.objects.get(name)
@@ -215,7 +214,7 @@ func (s *Store) rescue() error {
 	return nil
 }
 
-// lostDue is a time long past. So the kernel looks into the object, and its jobs go on.
+// lostDue is a due time far in the past. It makes the kernel inspect the object and resume its jobs.
 const lostDue = storage.Held + 1
 
 func (s *Store) rescueHead(o *object) error {

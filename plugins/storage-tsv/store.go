@@ -1,7 +1,8 @@
-// Package storagetsv is the bundled storage plugin: everything an object
-// holds, in text files that cat, an editor and git understand. DESIGN.md beside
-// it says how the files look and why. The package runs no object, talks to no
-// other station, and never answers from what it has not made durable.
+// Package storagetsv is the bundled storage plugin. It keeps all object data in text files that work with cat, an
+// editor and git. Reads never return data that has not been committed to the journal. The package does not run objects
+// or communicate with other stations.
+//
+// DESIGN.md describes the file formats and the reasons for them.
 package storagetsv
 
 import (
@@ -27,67 +28,67 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Limits and timings; DESIGN.md says where they come from.
+// Limits and timings. See DESIGN.md for the background.
 const (
-	segmentSize     = 16 << 20              // bytes after which a journal segment is full
-	logSize         = 1 << 20               // bytes after which a file of a log is closed: a search by time reads one
-	maxSealed       = 4                     // full segments that may wait to be flushed
-	flushDelay      = 50 * time.Millisecond // between rounds of the flusher, at least, so that changes of a key gather
-	restShare       = 20                    // how many times as long as it worked the flusher rests, and most of flushDelay's that it rests
-	retryDelay      = time.Second           // after a round that failed
-	checkpointEvery = time.Minute           // at most, between a change and the checkpoint that covers it
-	syncAllAbove    = 64                    // touched objects above which a checkpoint syncs the whole file system
-	recentOver      = 64 << 10              // bytes of state.tsv above which it is merged
-	middleOver      = 512 << 10             // bytes of middle.tsv below which it is not merged
+	segmentSize     = 16 << 20              // size at which a journal segment is full
+	logSize         = 1 << 20               // size at which a log file is closed; a search by time reads one file
+	maxSealed       = 4                     // number of full segments that may wait to be flushed
+	flushDelay      = 50 * time.Millisecond // minimum pause between flusher rounds, so that updates to a key coalesce
+	restShare       = 20                    // ratio of the flusher's pause to its work; also caps the pause, in flushDelays
+	retryDelay      = time.Second           // pause after a failed round
+	checkpointEvery = time.Minute           // maximum time between a change and the checkpoint that covers it
+	syncAllAbove    = 64                    // a checkpoint of more objects than this syncs the whole file system
+	recentOver      = 64 << 10              // size above which state.tsv is merged
+	middleOver      = 512 << 10             // minimum size at which middle.tsv is merged
 )
 
-// Store is a storage.Storage over a folder of TSV files.
+// Store implements storage.Storage on a folder of TSV files.
 type Store struct {
 	log     *slog.Logger
 	version string
 
-	// What tests replace before Configure.
+	// Tests may override these fields before Configure.
 	openFS       func(dir string) (vfs.FS, error)
-	fatal        func(error) // ends the process
+	fatal        func(error) // exits the process
 	segmentSize  int64
 	logSize      int64
-	now          func() time.Time // tells what is too old
+	now          func() time.Time // clock for log retention
 	flushDelay   time.Duration
 	scan         scanLimits
 	levels       levelSizes
 	syncAllAbove int
 	uploadTTL    time.Duration
-	manual       bool // no flusher of its own: the test calls round
+	manual       bool // disables the flusher goroutine; the test calls round
 
-	lifecycle sync.RWMutex // held for reading during each call; for writing by Configure and Close
-	used      bool         // by Configure or Close
+	lifecycle sync.RWMutex // read-locked during each call; write-locked by Configure and Close
+	used      bool         // Configure or Close has been called
 	open      bool
 	trouble   [allParts]atomic.Pointer[error]
-	dead      atomic.Bool // a write's outcome is unknown: nothing more is served
+	dead      atomic.Bool // a write had an unknown outcome, so all calls fail
 
 	fs      vfs.FS
 	dir     string
 	station id.Station
 	boot    uint64
-	high    atomic.Uint64 // hlc.Time
-	rows    uint64        // objects of which objects.tsv has a row, as a start finds or makes it
+	high    atomic.Uint64 // highest stamp time seen, as an hlc.Time
+	rows    uint64        // number of objects in objects.tsv at startup
 
 	objects directory
 
 	fsync        fsyncMode
-	logRetention time.Duration // 0: entries are kept for ever
+	logRetention time.Duration // 0 keeps entries forever
 	maxLogSize   int64         // bytes per object
 
 	journal journal.Journal // guarded by journalMu
-	start   replay          // what the journal held
-	flusher flusher         // of the flusher's goroutine alone
-	dirt    dirt            // what the flusher has to do
+	start   replay          // result of the journal replay
+	flusher flusher         // owned by the flusher goroutine
+	dirt    dirt            // work queued for the flusher
 	damage  damage
 	rowsMu  sync.Mutex // guards objects.tsv and flusher.rows; taken before journalMu
 
 	importing map[id.Object]bool // guarded by journalMu
-	bootFloor uint64             // boots up to this one are not given out; guarded by rowsMu
-	bootNamed uint64             // the highest one of this station that an entry of a commit names; guarded by journalMu
+	bootFloor uint64             // boot numbers up to this one must not be issued; guarded by rowsMu
+	bootNamed uint64             // this station's highest boot number in a committed entry; guarded by journalMu
 
 	uploads uploads
 
@@ -96,10 +97,13 @@ type Store struct {
 
 var _ storage.Storage = (*Store)(nil)
 
-// New gives a store that waits for Configure. Version is the plugin's own.
+// New returns an unconfigured store. version is the plugin version that Info reports.
 func New(log *slog.Logger, version string) *Store {
 	s := &Store{
-		log: log, version: version, journal: journal.Journal{Options: journal.Options{Syncs: plugin.NewDurations()}}, damage: damage{seen: map[string]map[int64]bool{}},
+		log:       log,
+		version:   version,
+		journal:   journal.Journal{Options: journal.Options{Syncs: plugin.NewDurations()}},
+		damage:    damage{seen: map[string]map[int64]bool{}},
 		importing: map[id.Object]bool{}, uploads: uploads{byID: map[string]*uploadState{}, ready: map[id.Object]bool{}},
 		openFS: vfs.Open, segmentSize: segmentSize, flushDelay: flushDelay, syncAllAbove: syncAllAbove,
 		uploadTTL: storage.UploadTTL, logSize: logSize, now: time.Now,
@@ -117,9 +121,9 @@ func (s *Store) Info() plugin.Info {
 	return plugin.Info{Name: "tsv", Kind: plugin.Storage, Version: s.version, Options: schema}
 }
 
-// Configure opens the data folder, replays its journal, and makes the new boot
-// number durable. Errors: errs.Invalid for a folder of another station or of a
-// newer format, errs.Unavailable for one that is locked or cannot be used.
+// Configure opens the data folder, replays its journal and makes the new boot number durable. It returns errs.Invalid
+// if the folder belongs to another station or has an unsupported format, and errs.Unavailable if the folder is locked
+// or unusable.
 func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
@@ -137,7 +141,7 @@ func (s *Store) Configure(ctx context.Context, c plugin.Config) error {
 	if err != nil {
 		return err
 	}
-	s.fsync, s.logRetention = fsyncMode(v.String("fsync")), cmp.Or(s.logRetention, v.Duration("log_retention")) // what a test has set stays
+	s.fsync, s.logRetention = fsyncMode(v.String("fsync")), cmp.Or(s.logRetention, v.Duration("log_retention")) // tests may preset it
 	s.maxLogSize = cmp.Or(s.maxLogSize, v.Integer("max_log_size"))
 	s.dir, s.station = c.DataDir, c.Station
 	if err := s.openFolder(ctx); err != nil {
@@ -167,8 +171,8 @@ func (s *Store) openFolder(ctx context.Context) (err error) {
 	return nil
 }
 
-// makeFolders makes the folders that are missing. Their names are durable with
-// station.tsv, the last that a start writes; until then nothing in them has to be.
+// makeFolders creates any missing top-level folders. They need not be durable until station.tsv is written, which is
+// the last step of startup and also syncs their names.
 func (s *Store) makeFolders() error {
 	err := s.fs.Mkdir("journal")
 	for k := range allKinds {
@@ -177,7 +181,7 @@ func (s *Store) makeFolders() error {
 	return err
 }
 
-// enter begins a call; leave ends it.
+// enter keeps the store open until the caller calls leave. It fails if the store is closed or has stopped.
 func (s *Store) enter() error {
 	s.lifecycle.RLock()
 	if s.open && !s.dead.Load() {
@@ -193,32 +197,32 @@ func (s *Store) leave() { s.lifecycle.RUnlock() }
 func (s *Store) failStop(err error) {
 	s.dead.Store(true)
 	s.is(wholeStore, fmt.Errorf("The storage has ended: %w", err))
-	s.is(flusherPart, err) // no Commit waits for it any more
+	s.is(flusherPart, err) // releases commits that are waiting for the flusher
 	s.fatal(err)
 }
 
-// part is a part of the store that may be in trouble.
+// part identifies a component of the store in health reports.
 type part int
 
 const (
-	wholeStore  part = iota // it has ended, or is closed
+	wholeStore  part = iota // the store has stopped or is closed
 	journalPart             // the last batch could not be written
 	flusherPart             // the last round failed
-	mergePart               // a merge failed, and was not made up for
+	mergePart               // a merge failed and has not succeeded since
 	allParts
 )
 
-// is notes how a part of the store is: well, or why it is not.
+// is records the health of a component. A nil err means healthy.
 func (s *Store) is(p part, err error) {
 	if err == nil {
 		s.trouble[p].Store(nil)
 		return
 	}
-	why := err // that a part is well costs no memory
+	why := err // copied so that the healthy path does not allocate
 	s.trouble[p].Store(&why)
 }
 
-// Health implements plugin.Plugin. It reads memory alone.
+// Health implements plugin.Plugin. It does no I/O.
 func (s *Store) Health(context.Context) plugin.Health {
 	for i := range s.trouble {
 		if err := s.trouble[i].Load(); err != nil {
@@ -228,10 +232,10 @@ func (s *Store) Health(context.Context) plugin.Health {
 	return plugin.Health{OK: true}
 }
 
-// Close flushes everything, so that the next start has nothing to replay,
-// and releases the folder. Where that fails nothing is lost: the journal stays.
+// Close flushes all pending commits, so that the next startup has nothing to replay, and unlocks the folder. If the
+// flush fails, the journal is kept and no data is lost.
 func (s *Store) Close(context.Context) error {
-	s.stopFlusher() // first: a Commit that waits for room must not wait for ever
+	s.stopFlusher() // before locking, or a Commit in waitForRoom would block forever
 	s.lifecycle.Lock()
 	defer s.lifecycle.Unlock()
 	s.used = true
@@ -260,19 +264,19 @@ func (s *Store) Boot(context.Context) (storage.Boot, error) {
 	return storage.Boot{Number: s.boot, High: hlc.Time(s.high.Load())}, nil
 }
 
-// observe raises the highest stamp time. Only one goroutine calls it at a time.
+// observe raises the highest stamp time to t. It must not be called concurrently.
 func (s *Store) observe(t hlc.Time) {
 	if uint64(t) > s.high.Load() {
 		s.high.Store(uint64(t))
 	}
 }
 
-// directory is the objects of a store.
+// directory is the in-memory index of a store's objects.
 type directory struct {
 	mu     sync.RWMutex
 	byID   map[id.Object]*object
 	sorted []id.Object
-	fresh  []id.Object // not in sorted yet
+	fresh  []id.Object // not yet merged into sorted
 }
 
 func (d *directory) get(o id.Object) *object {
@@ -297,7 +301,7 @@ func (d *directory) len() int {
 	return len(d.byID)
 }
 
-// list gives the ids in order. The slice is not changed afterwards.
+// list returns the sorted object IDs. The returned slice is never modified.
 func (d *directory) list() []id.Object {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -308,24 +312,22 @@ func (d *directory) list() []id.Object {
 	return d.sorted
 }
 
-// fsyncMode says when the journal is synced. In every mode what is flushed
-// into the objects' files stands, synced, in the journal first; a failed fsync
-// ends the store; and what a power cut takes are the last commits in the order in
-// which they were acknowledged, each whole.
+// fsyncMode determines when the journal is synced. In every mode, a commit is durable in the journal before it is
+// flushed to the object's files, and a failed fsync stops the store. A power cut can only lose the most recently
+// acknowledged commits, and never part of a commit.
 type fsyncMode string
 
 const (
 	fsyncAlways   fsyncMode = "always"   // before a commit is acknowledged
-	fsyncInterval fsyncMode = "interval" // at most syncEvery later
-	fsyncNever    fsyncMode = "never"    // before a flush alone, once a minute
+	fsyncInterval fsyncMode = "interval" // within syncEvery of the acknowledgment
+	fsyncNever    fsyncMode = "never"    // only before a flush, once a minute
 )
 
-// syncEvery is how old, in the mode interval, a commit is at most that a power
-// cut may take.
+// syncEvery is the maximum age of a commit that a power cut can lose in interval mode.
 const syncEvery = time.Second
 
-// unsyncedModes are those in which commits are not synced one by one: how long the flusher rests, which syncs
-// the journal before it flushes, and what a power cut may take.
+// unsyncedModes describes the modes that do not sync each commit. rest is the pause between flusher rounds, each of
+// which syncs the journal first. takes describes the commits that a power cut can lose.
 var unsyncedModes = map[fsyncMode]struct {
 	rest  time.Duration
 	takes string
@@ -337,7 +339,10 @@ var unsyncedModes = map[fsyncMode]struct {
 // schema declares the settings of the plugin.
 var schema = plugin.Schema{
 	{
-		Name: "fsync", Type: plugin.String, Default: string(fsyncAlways), OneOf: []string{string(fsyncAlways), string(fsyncInterval), string(fsyncNever)},
+		Name:    "fsync",
+		Type:    plugin.String,
+		Default: string(fsyncAlways),
+		OneOf:   []string{string(fsyncAlways), string(fsyncInterval), string(fsyncNever)},
 		Doc: "When changes are synced to disk. always: before they are acknowledged. interval: within a second; a power cut may take the last second. " +
 			"never: about once a minute; a power cut may take what came since. A crash or a kill of the station takes nothing in any mode.",
 	},
@@ -355,8 +360,8 @@ var schema = plugin.Schema{
 	},
 }
 
-// opened says, in one line, what a start has found, without what there was none of. It is a warning where something was
-// damaged or cut off.
+// opened logs a one-line startup summary, omitting counters that are zero. It logs a warning if data was damaged or
+// truncated.
 func (s *Store) opened(took time.Duration) {
 	level := slog.LevelInfo
 	if s.damage.count() > 0 || s.start.Torn > 0 {
@@ -389,12 +394,27 @@ func (s *Store) opened(took time.Duration) {
 	}
 }
 
-// Metrics implements plugin.Plugin. It reads memory alone.
+// Metrics implements plugin.Plugin. It does no I/O.
 func (s *Store) Metrics(context.Context) []plugin.Metric {
 	return []plugin.Metric{
 		s.journal.Syncs.Metric("fsync_duration_seconds", "Duration of journal fsyncs."),
-		{Name: "journal_written_bytes_total", Help: "Bytes that were written to the journal.", Type: plugin.Counter, Samples: plugin.One(float64(s.journal.Written.Load()))},
-		{Name: "journal_segments", Help: "Files of the journal that are not flushed yet, the one that grows included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.journal.Files.Load()))},
-		{Name: "objects", Help: "Objects that the storage knows, deleted ones and modules included.", Type: plugin.Gauge, Samples: plugin.One(float64(s.objects.len()))},
+		{
+			Name:    "journal_written_bytes_total",
+			Help:    "Bytes that were written to the journal.",
+			Type:    plugin.Counter,
+			Samples: plugin.One(float64(s.journal.Written.Load())),
+		},
+		{
+			Name:    "journal_segments",
+			Help:    "Files of the journal that are not flushed yet, the one that grows included.",
+			Type:    plugin.Gauge,
+			Samples: plugin.One(float64(s.journal.Files.Load())),
+		},
+		{
+			Name:    "objects",
+			Help:    "Objects that the storage knows, deleted ones and modules included.",
+			Type:    plugin.Gauge,
+			Samples: plugin.One(float64(s.objects.len())),
+		},
 	}
 }

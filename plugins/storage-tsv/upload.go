@@ -25,32 +25,32 @@ import (
 )
 
 const (
-	uploadChunk  = 256 << 10 // bytes of an upload that are in memory
+	uploadChunk  = 256 << 10 // buffer size for an upload
 	uploadPrefix = ".upload-"
 )
 
-// uploads is what WriteFile has staged in this run and no commit has used.
+// uploads tracks the uploads that WriteFile has staged since startup and that no commit has used yet.
 type uploads struct {
 	mu   sync.Mutex
-	last uint64                  // number of the last one
-	byID map[string]*uploadState // also those that are being written. Whole ones are taken out with journalMu held
+	last uint64                  // number of the most recent upload
+	byID map[string]*uploadState // includes uploads in progress; removing a complete one requires journalMu
 
-	preparing sync.Mutex         // held while a folder is made ready, or put in its place by an import
-	ready     map[id.Object]bool // the object's folder is there, durable, without uploads of a run before; guarded by preparing
+	preparing sync.Mutex         // held while a folder is prepared, or replaced by an import
+	ready     map[id.Object]bool // the object's folder is durable and free of stale uploads; guarded by preparing
 }
 
-// uploadState is what is known of one upload.
+// uploadState describes a staged upload.
 type uploadState struct {
 	storage.Upload
 	object id.Object
-	since  time.Time // when it was whole; zero until then
+	since  time.Time // completion time; zero while in progress
 }
 
-// uploadID gives the n-th upload of a boot its id. Boots rise, so that no id is
-// given twice, and an id of an older boot is one of a run before.
+// uploadID returns the ID of the nth upload of a boot. Boot numbers increase, so IDs are unique and uploads from
+// earlier runs are recognizable.
 func uploadID(boot, n uint64) string { return fmt.Sprintf("%d-%d", boot, n) }
 
-// parseUploadID reads an id, which is a part of a path.
+// parseUploadID returns the boot number of an upload ID. It is strict because the ID becomes part of a path.
 func parseUploadID(s string) (boot uint64, ok bool) {
 	b, n, _ := strings.Cut(s, "-")
 	boot, ok1 := text.ParseNumber([]byte(b))
@@ -58,15 +58,15 @@ func parseUploadID(s string) (boot uint64, ok bool) {
 	return boot, ok1 && ok2 && s == uploadID(boot, last)
 }
 
-// uploadChunks keeps the memory of uploads: most files are far smaller than it.
+// uploadChunks pools upload buffers, since most files are much smaller than a buffer.
 var uploadChunks = sync.Pool{New: func() any { return new(make([]byte, uploadChunk)) }}
 
 func uploadPath(o id.Object, upload string) string {
 	return fileKind.dir(o) + "/" + uploadPrefix + upload
 }
 
-// WriteFile implements storage.Storage. The store is not held open meanwhile: a
-// slow reader must not keep it from closing, which removes what is half written.
+// WriteFile implements storage.Storage. It does not keep the store open while reading r, so that a slow reader cannot
+// block Close. Close removes partial uploads.
 func (s *Store) WriteFile(ctx context.Context, name id.Object, r io.Reader) (storage.Upload, error) {
 	if _, err := id.ParseObject(string(name)); err != nil {
 		return storage.Upload{}, err
@@ -84,7 +84,7 @@ func (s *Store) WriteFile(ctx context.Context, name id.Object, r io.Reader) (sto
 			err = errs.Wrap(errs.Unavailable, "storage.WriteFile", ctx.Err(), "The file was given up before it was written.")
 		}
 		if err != nil {
-			_ = w.held(w.giveUp) // logged; where the store has been closed nothing is left
+			_ = w.held(w.giveUp) // errors are logged, and a closed store has already removed the upload
 			return storage.Upload{}, err
 		}
 		if err := w.held(func() error { return w.write(b[:n]) }); err != nil {
@@ -100,7 +100,7 @@ func (s *Store) WriteFile(ctx context.Context, name id.Object, r io.Reader) (sto
 	return w.Upload, nil
 }
 
-// uploadWriter is one WriteFile.
+// uploadWriter holds the state of one call to WriteFile.
 type uploadWriter struct {
 	*uploadState
 	s    *Store
@@ -108,7 +108,7 @@ type uploadWriter struct {
 	hash hash.Hash
 }
 
-// held does one step while the store is open. What it fails with removes the upload.
+// held runs step while keeping the store open. If step fails, held removes the upload.
 func (w *uploadWriter) held(step func() error) error {
 	if err := w.s.enter(); err != nil {
 		return err
@@ -121,7 +121,8 @@ func (w *uploadWriter) held(step func() error) error {
 	if _, ok := errors.AsType[vfs.SyncError](err); ok {
 		w.s.failStop(err)
 	}
-	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.giveUp()), "The file could not be written; nothing was stored.")
+	return errs.Wrap(errs.Unavailable, "storage.WriteFile", errors.Join(err, w.giveUp()),
+		"The file could not be written; nothing was stored.")
 }
 
 func (w *uploadWriter) create() (err error) {
@@ -138,7 +139,7 @@ func (w *uploadWriter) create() (err error) {
 		if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR) {
 			return err
 		}
-		u.preparing.Lock() // somebody has taken the folder away
+		u.preparing.Lock() // the folder was removed or replaced
 		delete(u.ready, w.object)
 		u.preparing.Unlock()
 	}
@@ -155,11 +156,12 @@ func (w *uploadWriter) write(b []byte) error {
 	return err
 }
 
-// finish makes the upload durable, and known. A file whose fsync failed is removed,
-// and nothing rests on it; an fsync of the folder is of other files' names too.
+// finish makes the upload durable and available to commits. A failed fsync of the file is not fatal, because the file
+// is removed and nothing depends on it. A failed fsync of the folder is fatal, because it also covers the names of
+// other files.
 func (w *uploadWriter) finish() error {
 	if err := w.f.Sync(); err != nil {
-		return cmp.Or(errors.Unwrap(err), err) // no vfs.SyncError, which would end the store
+		return cmp.Or(errors.Unwrap(err), err) // unwrap the vfs.SyncError, which would stop the store
 	}
 	if err := w.s.fs.SyncDir(fileKind.dir(w.object)); err != nil {
 		return err
@@ -173,7 +175,7 @@ func (w *uploadWriter) finish() error {
 	return nil
 }
 
-// giveUp removes an upload that is not whole.
+// giveUp removes an incomplete upload.
 func (w *uploadWriter) giveUp() error {
 	w.s.uploads.mu.Lock()
 	delete(w.s.uploads.byID, w.ID)
@@ -181,7 +183,7 @@ func (w *uploadWriter) giveUp() error {
 	return w.s.removeUpload(w.object, w.ID)
 }
 
-// drop forgets the uploads of an object whose folder has been taken away. The caller holds preparing.
+// drop forgets the uploads of an object whose folder has been removed. The caller holds u.preparing.
 func (u *uploads) drop(name id.Object) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -191,7 +193,7 @@ func (u *uploads) drop(name id.Object) {
 
 func (s *Store) removeUpload(o id.Object, upload string) error {
 	if s.dead.Load() {
-		return nil // the next start removes it
+		return nil // a later run removes it
 	}
 	err := vfs.UnlessMissing(s.fs.Remove(uploadPath(o, upload)))
 	if err != nil {
@@ -213,10 +215,10 @@ func (s *Store) DropUpload(_ context.Context, name id.Object, upload string) err
 	return nil
 }
 
-// dropUploads removes the uploads that which names.
+// dropUploads removes the uploads for which the predicate returns true.
 func (s *Store) dropUploads(which func(*uploadState) bool) (failed error) {
 	var drop []*uploadState
-	s.journalMu.Lock() // no commit that names them is on its way
+	s.journalMu.Lock() // excludes a concurrent commit that uses them
 	s.uploads.mu.Lock()
 	for n, u := range s.uploads.byID {
 		if which(u) {
@@ -226,7 +228,7 @@ func (s *Store) dropUploads(which func(*uploadState) bool) (failed error) {
 	}
 	s.uploads.mu.Unlock()
 	s.journalMu.Unlock()
-	for _, u := range drop { // without the locks, for which commits would wait
+	for _, u := range drop { // outside the locks, so that commits are not blocked
 		failed = errors.Join(failed, s.removeUpload(u.object, u.ID))
 	}
 	return failed
@@ -236,8 +238,7 @@ func (s *Store) expired(u *uploadState) bool {
 	return !u.since.IsZero() && time.Since(u.since) >= s.uploadTTL
 }
 
-// unused gives what is known of an upload that is whole and that no durable commit
-// has used; nil where there is none.
+// unused returns a complete, unexpired upload that no durable commit has used, or nil if there is no such upload.
 func (s *Store) unused(name id.Object, upload string) *uploadState {
 	s.uploads.mu.Lock()
 	defer s.uploads.mu.Unlock()
@@ -248,7 +249,7 @@ func (s *Store) unused(name id.Object, upload string) *uploadState {
 	return u
 }
 
-// use adds the uploads that a commit names to those that the batch uses, all or none.
+// use claims a commit's uploads for the batch. It claims either all of them or none.
 func (s *Store) use(b *batch, c *storage.Commit) error {
 	var used []string
 	for i := range c.Files {
@@ -258,7 +259,8 @@ func (s *Store) use(b *batch, c *storage.Commit) error {
 		}
 		u := s.unused(c.Object, f.Upload)
 		if u == nil || slices.Contains(b.uploads, f.Upload) || slices.Contains(used, f.Upload) || u.Size != f.Size || u.Hash != f.Hash {
-			return errs.New(errs.Invalid, "no_upload", "There is no upload %q of object %q with the size and the hash of file %q.", f.Upload, c.Object, f.Name)
+			return errs.New(errs.Invalid, "no_upload",
+				"There is no upload %q of object %q with the size and the hash of file %q.", f.Upload, c.Object, f.Name)
 		}
 		used = append(used, f.Upload)
 	}
@@ -266,7 +268,7 @@ func (s *Store) use(b *batch, c *storage.Commit) error {
 	return nil
 }
 
-// used forgets the uploads of a batch that is durable.
+// used forgets the uploads that a written batch has consumed.
 func (u *uploads) used(list []string) {
 	if len(list) == 0 {
 		return
@@ -278,9 +280,8 @@ func (u *uploads) used(list []string) {
 	}
 }
 
-// readyFiles makes an object's folder for files, durable, and once in each run
-// removes from it the uploads that a run before has left. An object that is
-// never written to again keeps them: no start looks into all folders for them.
+// readyFiles durably creates an object's files folder and, once per run, removes uploads left by earlier runs. Startup
+// does not scan every folder, so an object that is never written again keeps its stale uploads.
 func (s *Store) readyFiles(name id.Object) error {
 	u := &s.uploads
 	u.preparing.Lock()
@@ -303,7 +304,7 @@ func (s *Store) readyFiles(name id.Object) error {
 	}
 	for _, n := range left {
 		s.log.Info("an upload that no commit has named is removed", "file", dir+"/"+n)
-		if err := vfs.UnlessMissing(s.fs.Remove(dir + "/" + n)); err != nil { // missing: flushed meanwhile
+		if err := vfs.UnlessMissing(s.fs.Remove(dir + "/" + n)); err != nil { // it may have just been flushed
 			return err
 		}
 	}
@@ -314,8 +315,7 @@ func (s *Store) readyFiles(name id.Object) error {
 	return nil
 }
 
-// leftUploads gives the files of uploads of runs before that no commit which
-// became pending again names.
+// leftUploads returns the file names of uploads from earlier runs that no pending commit refers to.
 func (s *Store) leftUploads(name id.Object) ([]string, error) {
 	names, err := s.fs.ReadDir(fileKind.dir(name))
 	if err != nil {

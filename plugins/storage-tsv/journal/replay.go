@@ -34,7 +34,7 @@ func (j *Journal) segments() ([]uint64, error) {
 	return list, nil
 }
 
-// readSegment reads what a segment holds, without the newlines that fill its end.
+// readSegment returns the contents of a segment without the preallocated newlines.
 func (j *Journal) readSegment(name string) ([]byte, error) {
 	b, err := vfs.ReadAll(j.FS, name)
 	if used := len(bytes.TrimRight(b, "\n")); used < len(b) {
@@ -43,38 +43,38 @@ func (j *Journal) readSegment(name string) ([]byte, error) {
 	return b, err
 }
 
-// Reader is told what a journal holds.
+// Reader receives the contents of a journal during Replay.
 type Reader interface {
-	// Apply gets a commit that is whole, and says why it is none.
+	// Apply receives an intact commit. If it returns an error, the commit is treated as damage.
 	Apply(*storage.Commit) error
-	// Damage gets a part of a segment that cannot be read, and where it stands. Without
-	// a copy of it the start ends, and the segment stays.
+	// Damage receives an unreadable part of a segment and its offset, and must save a copy. If it returns an error,
+	// Replay fails and the segment is kept.
 	Damage(name string, segment []byte, at int64, part []byte, why string) error
 }
 
-// Found is what a journal held besides commits.
+// Found summarizes the result of Replay.
 type Found struct {
 	Segments int
-	Torn     int64 // bytes that were cut off: they were never acknowledged
-	Damaged  bool  // parts could not be read
-	Lost     bool  // commits that the files may hold are not in the journal
+	Torn     int64 // bytes truncated from the tail, which were never acknowledged
+	Damaged  bool  // some parts were unreadable
+	Lost     bool  // the objects' files may contain commits that the journal has lost
 }
 
-// Replay reads the journal from its begin to its end, after which it can be written to.
+// Replay passes the contents of the journal to a Reader, in order. It must be called before the first Write.
 func (j *Journal) Replay(to Reader) (Found, error) {
 	segments, err := j.segments()
 	if err != nil {
 		return Found{}, err
 	}
 	if len(segments) == 0 {
-		// The process before may have removed them, and not for good yet: one that came back after a power
-		// cut would stand behind the first segment of this run.
+		// The previous process may have removed segments without syncing the directory. If a power cut brought one
+		// back, it would sort after the first segment of this run.
 		return Found{}, j.FS.SyncDir("journal")
 	}
 	r := replay{j: j, to: to, found: Found{Segments: len(segments)}}
 	for i, n := range segments {
 		if i > 0 && n != segments[i-1]+1 {
-			r.known = false // what lay between was dropped, or lost
+			r.known = false // the segments in between were removed or lost
 		}
 		if err := r.segment(n, i == len(segments)-1); err != nil {
 			return r.found, err
@@ -86,30 +86,29 @@ func (j *Journal) Replay(to Reader) (Found, error) {
 	return r.found, nil
 }
 
-// replay goes from segment to segment.
+// replay holds the state that carries over from one segment to the next.
 type replay struct {
 	j      *Journal
 	to     Reader
 	found  Found
-	chain  uint32 // of the last batch, as it names it
-	sum    uint32 // the same, as its bytes give it: they differ after damage
-	known  bool   // else the next batch is taken as it is: its lines have their own checksums
+	chain  uint32 // chain recorded in the last batch
+	sum    uint32 // chain computed from the last batch; differs from chain after damage
+	known  bool   // chain is valid; if not, the next batch relies on its line checksums alone
 	batch  uint64 // number of the last batch
-	bads   int    // parts that could not be read
-	broken error  // of the copy of one of them
+	bads   int    // number of unreadable parts
+	broken error  // first error from Reader.Damage
 }
 
-// batchAt is a batch as it lies in a segment.
+// batchAt locates a batch in a segment.
 type batchAt struct {
-	start, end int64 // with its batch line, if it has one
-	line       int64 // where that begins
+	start, end int64 // offsets of the batch, including its trailer line, if any
+	line       int64 // offset of the trailer line
 	whole      bool
-	before     uint32 // the chain before it
+	before     uint32 // chain before this batch
 }
 
-// segment replays one segment. Damage is what is bad below the highest durable
-// offset that a batch names; in the last segment, what is bad above it is
-// torn and cut off.
+// segment replays one segment. In the last segment, a bad batch at or after the highest durable offset that any batch
+// records is a torn tail and is truncated. Any other bad data is damage.
 func (r *replay) segment(n uint64, last bool) error {
 	name := Name(n)
 	data, err := r.j.readSegment(name)
@@ -124,7 +123,7 @@ func (r *replay) segment(n uint64, last bool) error {
 	cut := int64(len(data))
 	switch {
 	case header == nil:
-	case last && durable == 0: // it was never synced, and so nothing behind it
+	case last && durable == 0: // the header was never synced, so nothing after it was either
 		cut, batches, wasCut = 0, nil, true
 		r.found.Lost, r.chain = true, before
 	default:
@@ -134,8 +133,8 @@ func (r *replay) segment(n uint64, last bool) error {
 		if last && !b.whole && b.start >= durable {
 			cut = b.start
 			batches = batches[:i]
-			// What is cut was never acknowledged, or the disk has lost it since: then
-			// it may have been flushed.
+			// The truncated data was either never acknowledged or has since been lost by the disk. In the latter case
+			// it may already have been flushed.
 			r.found.Lost, wasCut, r.chain = true, true, b.before
 			break
 		}
@@ -154,24 +153,23 @@ func (r *replay) segment(n uint64, last bool) error {
 	return r.broken
 }
 
-// rewrite puts the last segment's good part, byte for byte, into a new file in
-// its place. So a torn tail is gone before anything is written behind it, and
-// nothing that is replayed rests on an fsync that never ran or that failed in
-// the process before: the page cache may show such bytes, the disk not have them.
-// A segment of which no batch is left is removed.
+// rewrite replaces the last segment with a new file that contains exactly its valid prefix. This removes a torn tail
+// before anything is written after it. It also makes the replayed data durable: if the previous process skipped or
+// failed an fsync, the page cache may hold bytes that the disk does not. A segment with no remaining batches is
+// removed.
 //
-// That something was cut is written behind it, because the files may hold what
-// the journal now does not show to have lost: the next start has to know that too.
+// A truncation is recorded with cutLine. The objects' files may contain commits that were truncated, and the next
+// startup would otherwise have no way to know that.
 func (r *replay) rewrite(n uint64, data []byte, cut int64, wasCut bool) error {
-	// Newlines may be the unused part of the segment.
+	// Do not count newlines, which may be preallocated space.
 	if torn := int64(len(data)) - cut - int64(bytes.Count(data[cut:], []byte{'\n'})); torn > 0 {
 		r.found.Torn += torn
 		r.j.Log.Warn("the journal's torn tail is cut off: it was never acknowledged", "file", Name(n), "bytes", torn)
 	}
 	good := data[:cut:cut]
 	if _, after, _ := bytes.Cut(good, []byte{'\n'}); len(after) == 0 && (!wasCut || cut == 0) {
-		// For good before there is a next segment: were this one back after a power cut,
-		// it would not be the last, and what is torn in it would count as damage.
+		// The removal must be durable before the next segment is created. If a power cut brought this one back, it
+		// would no longer be the last, and its torn tail would count as damage.
 		if err := r.j.FS.Remove(Name(n)); err != nil {
 			return err
 		}
@@ -183,11 +181,11 @@ func (r *replay) rewrite(n uint64, data []byte, cut int64, wasCut bool) error {
 	return vfs.Replace(r.j.FS, Name(n), good, true)
 }
 
-// cutLine ends a segment whose torn tail was cut off.
+// cutLine ends a segment whose torn tail was truncated.
 var cutLine = text.Seal([]byte("cut"), 0)
 
-// header reads a segment's first line and gives the offset behind it, and what
-// stands there where that is none though something follows it.
+// header parses a segment's header line and returns the offset of the first batch. If the header is invalid, bad holds
+// the bytes in its place, unless they are all that the last segment contains.
 func (r *replay) header(name string, data []byte, last bool) (first int64, bad []byte) {
 	line, rest, _ := bytes.Cut(data, []byte{'\n'})
 	var cols [5][]byte
@@ -204,7 +202,7 @@ func (r *replay) header(name string, data []byte, last bool) (first int64, bad [
 		return min(int64(len(line))+1, int64(len(data))), nil
 	}
 	if last && len(rest) == 0 {
-		return 0, nil // it may be torn, and nothing is behind it
+		return 0, nil // possibly torn, and nothing follows it
 	}
 	first = min(int64(len(line))+1, int64(len(data)))
 	if i := bytes.Index(data, []byte("\ncommit\t")); i >= 0 {
@@ -213,8 +211,8 @@ func (r *replay) header(name string, data []byte, last bool) (first int64, bad [
 	return first, data[:first]
 }
 
-// batches finds the batches of a segment and checks their chain. Durable is the
-// highest offset that one of them says was durable before it.
+// batches splits a segment into batches and verifies their chain. durable is the highest durable offset that any batch
+// records.
 func (r *replay) batches(data []byte, from int64) (list []batchAt, durable int64) {
 	b := batchAt{start: from, end: from}
 	for line := range bytes.Lines(data[from:]) {
@@ -239,8 +237,8 @@ func (r *replay) batches(data []byte, from int64) (list []batchAt, durable int64
 	return list, durable
 }
 
-// parseBatchLine reads a batch line: the batch's number, the
-// offset that was durable before it, and its chain.
+// parseBatchLine parses a trailer line into the batch number, the offset that was durable before the batch, and the
+// chain.
 func parseBatchLine(line []byte) (n uint64, at int64, chain uint32, ok bool) {
 	cols := bytes.Split(bytes.TrimSuffix(line, []byte{'\n'}), []byte{'\t'})
 	if len(cols) != 4 {
@@ -252,12 +250,12 @@ func parseBatchLine(line []byte) (n uint64, at int64, chain uint32, ok bool) {
 	return n, int64(durable), chain, ok1 && ok2 && ok3 && durable < 1<<62
 }
 
-// linkSize is the length of what a batch line has behind what its chain covers:
-// a tab, eight digits, a newline.
+// linkSize is the length of the part of a trailer line that the chain does not cover: a tab, eight hex digits and a
+// newline.
 const linkSize = 10
 
-// links reports whether body, begun with the chain so far, gives the named one. The
-// chain so far is what the last batch names or, where that is what is damaged, what its bytes give.
+// links reports whether the checksum of body, seeded with the previous chain, equals named. It tries both the recorded
+// and the computed previous chain, in case the recorded one is damaged.
 func (r *replay) links(body []byte, named uint32) bool {
 	sum := crc32.Update(r.chain, text.Castagnoli, body)
 	if other := crc32.Update(r.sum, text.Castagnoli, body); other == named || !r.known {
@@ -267,8 +265,8 @@ func (r *replay) links(body []byte, named uint32) bool {
 	return sum == named
 }
 
-// apply takes the commits of a batch. In one that is not whole, each commit
-// whose own lines all are whole is taken, and the rest is damage.
+// apply replays the commits of a batch. If the batch is damaged, it still replays every commit whose own lines are
+// intact, and reports the rest as damage.
 func (r *replay) apply(name string, data []byte, b batchAt) {
 	before := r.bads
 	for at := b.start; at < b.line; {
@@ -284,8 +282,8 @@ func (r *replay) apply(name string, data []byte, b batchAt) {
 	}
 }
 
-// commit takes the commit that begins at an offset, if it is whole. What stands behind its
-// lines, up to the end, is of one whose first line is damaged.
+// commit replays the commit at offset at if it is intact. Any extra lines before end belong to another commit whose
+// first line is damaged.
 func (r *replay) commit(name string, data []byte, at, end int64) {
 	first, _, _ := bytes.Cut(data[at:end], []byte{'\n'})
 	c, left, ok := parseCommit(first)
@@ -306,7 +304,8 @@ func (r *replay) commit(name string, data []byte, at, end int64) {
 			left--
 			if ok && !parsePart(c, line) {
 				ok = false
-				r.bad(name, data, here, line, fmt.Sprintf("the line is damaged, so commit %d of object %q is left out", c.Sequence, c.Object))
+				r.bad(name, data, here, line,
+					fmt.Sprintf("the line is damaged, so commit %d of object %q is left out", c.Sequence, c.Object))
 			}
 		}
 	}
@@ -323,7 +322,7 @@ func (r *replay) commit(name string, data []byte, at, end int64) {
 func (r *replay) bad(name string, data []byte, at int64, raw []byte, why string) {
 	r.found.Lost, r.found.Damaged = true, true
 	r.bads++
-	if r.broken == nil { // no second attempt: it may have been an fsync
+	if r.broken == nil { // never retry, since the failure may have been an fsync
 		r.broken = r.to.Damage(name, data, at, raw, why)
 	}
 }

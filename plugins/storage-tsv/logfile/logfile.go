@@ -1,4 +1,4 @@
-// Package logfile names the files of a log: the names tell when each begins.
+// Package logfile names the files of a log. Each name encodes the time at which the file starts.
 package logfile
 
 import (
@@ -9,26 +9,25 @@ import (
 	"time"
 )
 
-// Name names one file of a log, also the one that is still written. It is
-// the effective time of the file's first entry, and which of the files of that
-// time it is. The zero Name is that of a file without an entry.
+// Name identifies a log file, whether closed or active. It consists of the effective time of the file's first entry and
+// a counter that distinguishes files with the same time. The zero Name denotes a file without entries.
 type Name struct {
 	Time int64 // microseconds since 1970
-	N    int   // from 1
+	N    int   // counter, starting at 1
 
 	// Trimmed is the number of bytes of entries that were removed from the start of the file.
 	// It is not part of the file's identity: Compare and String ignore it.
 	Trimmed int64
 }
 
-// NoTime is before the time of every entry.
+// NoTime is earlier than the time of any entry.
 const NoTime = math.MinInt64
 
-// The first and the last time that a name can show.
+// The earliest and latest times that a name can represent.
 var firstTime, lastTime = time.Date(0, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro(), time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC).UnixMicro() - 1
 
-// Micro gives a time as a log counts it. What a person may write beyond the years
-// 0 and 9999 counts as their end.
+// Micro returns t in microseconds since 1970. It clamps times outside the years 0 to 9999, which hand-edited entries
+// may contain.
 func Micro(t time.Time) int64 {
 	switch y := t.UTC().Year(); {
 	case y < 0:
@@ -39,8 +38,7 @@ func Micro(t time.Time) int64 {
 	return t.UnixMicro()
 }
 
-// After gives the name of the file that follows the closed ones and whose first
-// entry has the effective time t.
+// After returns the name of the file that follows closed and whose first entry has the effective time t.
 func After(closed []Name, t int64) Name {
 	if len(closed) > 0 {
 		if last := closed[len(closed)-1]; t <= last.Time {
@@ -50,16 +48,16 @@ func After(closed []Name, t int64) Name {
 	return Name{Time: t, N: 1}
 }
 
-// Compare orders names as the files follow each other.
+// Compare returns -1, 0 or +1 depending on whether n precedes, equals or follows m in the log.
 func (n Name) Compare(m Name) int {
 	return cmp.Or(cmp.Compare(n.Time, m.Time), cmp.Compare(n.N, m.N))
 }
 
-// layout sorts as text as the times do.
+// layout is a time format whose lexical order is chronological.
 const layout = "log-20060102T150405.000000Z"
 
-// Base is the name of the closed file without its extension. The names of one
-// time sort as text up to the ninth; the store sorts them as numbers.
+// Base returns the name of the closed file, without its extension. Names with the same time sort lexically only up to N
+// = 9, so the store compares them numerically.
 func (n Name) Base() string {
 	b := time.UnixMicro(n.Time).UTC().Format(layout)
 	if n.N > 1 {
@@ -71,7 +69,7 @@ func (n Name) Base() string {
 	return b
 }
 
-// Parse reads the name of a closed file without its extension.
+// Parse is the inverse of Name.Base. It reports whether base is a valid name.
 func Parse(base string) (Name, bool) {
 	original, trimmed, isTrimmed := strings.Cut(base, "+")
 	stamp, digits, more := strings.Cut(original, "_")
@@ -86,12 +84,12 @@ func Parse(base string) (Name, bool) {
 	return n, err == nil && n.Base() == base
 }
 
-// String is how a cursor names the file.
+// String returns the form of the name that is used in cursors.
 func (n Name) String() string {
 	return strconv.FormatInt(n.Time, 10) + "_" + strconv.Itoa(n.N)
 }
 
-// ParseCursor reads what String gives.
+// ParseCursor is the inverse of Name.String.
 func ParseCursor(s string) (n Name, ok bool) {
 	t, digits, ok := strings.Cut(s, "_")
 	at, err1 := strconv.ParseInt(t, 10, 64)

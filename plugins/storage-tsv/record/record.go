@@ -1,4 +1,4 @@
-// Package record reads files of lines from either end, a block at a time.
+// Package record reads the lines of a file forward or backward, one block at a time.
 package record
 
 import (
@@ -11,30 +11,30 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// BlockSize is how much the line readers read at a time.
+// BlockSize is the number of bytes that the line readers read at a time.
 const BlockSize = 64 << 10
 
-// Reader gives lines without their newlines, valid until the next call, and
-// their offsets; behind the last one the error is io.EOF.
+// Reader iterates over lines. Next returns a line without its newline, and the line's offset. The line is valid until
+// the next call. After the last line, Next returns io.EOF.
 type Reader interface {
 	Next() (line []byte, at int64, err error)
 }
 
-// Forward reads the lines of r between two offsets, first to last.
+// Forward is a Reader that returns lines from first to last.
 type Forward struct {
 	r        io.ReaderAt
 	pos, end int64 // pos is the offset of the next line
 	buf      []byte
-	used     int // buf[:used] has been given out
-	Block    int // how much to read next where that is less than BlockSize; doubles
+	used     int // buf[:used] has already been returned
+	Block    int // size of the next read, if positive and below BlockSize; doubles with each read
 }
 
-// ReadForward reads from an offset to another.
+// ReadForward returns a reader for the lines of r in the byte range [from, to).
 func ReadForward(r io.ReaderAt, from, to int64) *Forward {
 	return &Forward{r: r, pos: from, end: to}
 }
 
-// Next implements Reader; a last line need not have a newline.
+// Next implements Reader. The last line need not end in a newline.
 func (f *Forward) Next() (line []byte, at int64, err error) {
 	seen := 0
 	for {
@@ -61,7 +61,7 @@ func (f *Forward) Next() (line []byte, at int64, err error) {
 	return line, at, nil
 }
 
-// fill reads another block behind what has not been given out.
+// fill reads another block and appends it to the unconsumed data.
 func (f *Forward) fill() (more bool, err error) {
 	left := len(f.buf) - f.used
 	from := f.pos + int64(left)
@@ -83,15 +83,14 @@ func (f *Forward) fill() (more bool, err error) {
 	return true, nil
 }
 
-// Backward reads the lines of r between two offsets, last to first. All lines
-// end in a newline.
+// Backward is a Reader that returns lines from last to first. Every line must end in a newline.
 type Backward struct {
 	r          io.ReaderAt
 	start, pos int64  // the next line ends at pos
-	buf        []byte // of the bytes before pos
+	buf        []byte // buffered bytes that end at pos
 }
 
-// ReadBackward reads from the second offset back to the first.
+// ReadBackward returns a reader for the lines of r in the byte range [from, to), in reverse order.
 func ReadBackward(r io.ReaderAt, from, to int64) *Backward {
 	return &Backward{r: r, start: from, pos: to}
 }
@@ -119,8 +118,7 @@ func (b *Backward) Next() (line []byte, at int64, err error) {
 	}
 }
 
-// Ended gives the file's size where its last byte is a newline, or where it is
-// empty; otherwise tail is what stands behind the last newline.
+// Ended returns the size of f and the bytes after its last newline. tail is nil if f is empty or ends in a newline.
 func Ended(f vfs.File) (size int64, tail []byte, err error) {
 	size, err = f.Size()
 	if err != nil || size == 0 {
@@ -157,7 +155,7 @@ func IsHeader(line []byte, header string) bool {
 	return string(bytes.TrimSuffix(line, []byte{'\r'})) == header[:len(header)-1]
 }
 
-// Number counts the lines before an offset; 0 where that cannot be read.
+// Number returns the 1-based number of the line that starts at offset at, or 0 if f cannot be read.
 func Number(f io.ReaderAt, at int64) int {
 	lines := ReadForward(f, 0, at)
 	for n := 1; ; n++ {

@@ -13,15 +13,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// osFS is a real data folder. os.Root keeps every name inside it.
+// osFS implements FS on a real directory. os.Root confines all names to it.
 type osFS struct {
 	dir  string
 	root *os.Root
-	top  *os.File // the folder, open since before anything was written: what is synced behind a rename in it must not lack a descriptor
+	top  *os.File // the directory, kept open so that the sync after a rename cannot fail for lack of a descriptor
 	lock *os.File
 }
 
-// Open opens the folder, and makes it, with its parents, where it is missing.
+// Open returns an FS rooted at dir. It creates dir and its parents if necessary.
 func Open(dir string) (FS, error) {
 	if err := folder.Make(filepath.Clean(dir)); err != nil {
 		return nil, err
@@ -105,7 +105,7 @@ func (f *osFS) Lock(ctx context.Context) (err error) {
 func (f *osFS) Close() error {
 	err := errors.Join(f.top.Close(), f.root.Close())
 	if f.lock != nil {
-		err = errors.Join(err, f.lock.Close()) // which also unlocks it
+		err = errors.Join(err, f.lock.Close()) // releases the lock
 	}
 	return err
 }

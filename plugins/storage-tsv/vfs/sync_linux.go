@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// datasync leaves out the times of the inode; size and blocks are included.
-// An interrupted call is repeated: the kernel has not reported anything yet.
+// datasync syncs a file's data, size and block allocation, but not its timestamps. Retrying after EINTR is safe,
+// because the kernel has not reported a result yet.
 func datasync(f *os.File) error {
 	for {
 		if err := unix.Fdatasync(int(f.Fd())); err != unix.EINTR {
@@ -19,7 +19,7 @@ func datasync(f *os.File) error {
 	}
 }
 
-// reportsAll says whether the kernel tells of each page that syncfs could not write: before Linux 5.8 it did not.
+// reportsAll reports whether syncfs returns all writeback errors, which it does since Linux 5.8.
 var reportsAll = sync.OnceValue(func() bool {
 	var u unix.Utsname
 	var major, minor int
@@ -30,8 +30,8 @@ var reportsAll = sync.OnceValue(func() bool {
 	return err == nil && (major > 5 || major == 5 && minor >= 8)
 })
 
-// SyncAll syncs the file system that the folder lies on. It reports what could
-// not be written since the descriptor was opened, whichever file that was of.
+// SyncAll syncs the file system that contains the data folder. It reports any writeback error on that file system since
+// the folder was opened, regardless of the file.
 func (f *osFS) SyncAll() error {
 	if !reportsAll() || !f.oneDevice() {
 		return errors.ErrUnsupported
@@ -43,8 +43,8 @@ func (f *osFS) SyncAll() error {
 	}
 }
 
-// oneDevice reports whether the folders of the objects lie where the data folder
-// does: any of them may be a mount point.
+// oneDevice reports whether the object folders are on the same device as the data folder. Any of them could be a mount
+// point.
 func (f *osFS) oneDevice() bool {
 	var first unix.Stat_t
 	if unix.Fstat(int(f.top.Fd()), &first) != nil {

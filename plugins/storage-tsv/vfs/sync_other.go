@@ -9,5 +9,5 @@ import (
 
 func datasync(f *os.File) error { return f.Sync() }
 
-// SyncAll implements FS: there is no such call here.
+// SyncAll implements FS. It is not supported on this platform.
 func (f *osFS) SyncAll() error { return errors.ErrUnsupported }

@@ -1,5 +1,5 @@
-// Package vfs is the file system as the store sees it: what is durable, and when, is
-// said by each operation, so that tests can cut the power between any two of them.
+// Package vfs abstracts the file system for the store. Durability is explicit in every operation, so that tests can
+// simulate a power cut between any two operations.
 package vfs
 
 import (
@@ -12,37 +12,37 @@ import (
 	"syscall"
 )
 
-// FS is all that the store asks of a file system. Names are slash-separated
-// and relative to the data folder. An error of a missing file satisfies
-// errors.Is(err, fs.ErrNotExist). What is written is durable after Sync of the
-// file; that a name exists, is gone or leads to another file, after SyncDir of
-// its directory.
+// FS is the file system interface that the store uses. Names are slash-separated and relative to the data folder. The
+// error for a missing file satisfies errors.Is(err, fs.ErrNotExist).
+//
+// Written data is durable after File.Sync. Creating, removing or renaming a file is durable after SyncDir on its
+// directory.
 type FS interface {
-	// Open opens a file in the mode.
+	// Open opens a file in mode m.
 	Open(name string, m Mode) (File, error)
-	// Rename replaces the file to, if there is one.
+	// Rename renames a file, replacing the target if it exists.
 	Rename(from, to string) error
 	Remove(name string) error
-	// Mkdir makes one directory; one that exists is no error.
+	// Mkdir creates a directory. It is not an error if the directory exists.
 	Mkdir(name string) error
-	// ReadDir gives the names in a directory, sorted.
+	// ReadDir returns the sorted names in a directory.
 	ReadDir(name string) ([]string, error)
-	// DirSize gives the bytes of the files in a directory.
+	// DirSize returns the total size of the files in a directory, in bytes.
 	DirSize(name string) (int64, error)
-	// SyncDir opens a directory and syncs it. A failed fsync is a SyncError; any
-	// other error says that none was tried. "." is open already.
+	// SyncDir opens and syncs a directory. A failed fsync returns a SyncError. Any other error means that no fsync was
+	// attempted. The directory "." is always open.
 	SyncDir(name string) error
-	// SyncAll makes durable everything that was written and all names, at once. A failed sync is a SyncError.
-	// Where the system cannot, the error is errors.ErrUnsupported.
+	// SyncAll makes all written data and all directory changes durable. A failed sync returns a SyncError. If the
+	// system has no such operation, SyncAll returns errors.ErrUnsupported.
 	SyncAll() error
-	// Lock takes the folder for this process. Where another one holds it for longer than
-	// ctx allows, the error is errs.Unavailable and says which.
+	// Lock locks the folder for this process. If another process holds the lock for longer than ctx allows, Lock
+	// returns an errs.Unavailable error that identifies that process.
 	Lock(ctx context.Context) error
 	// Close releases the lock.
 	Close() error
 }
 
-// File is an open file. Offsets are explicit: there is no position.
+// File is an open file. It has no seek position, so all I/O uses explicit offsets.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
@@ -52,25 +52,25 @@ type File interface {
 	Close() error
 }
 
-// Mode is how a file is opened.
+// Mode specifies how a file is opened.
 type Mode int
 
-// The modes.
+// Modes for FS.Open.
 const (
 	Read   Mode = iota // the file must exist
-	Write              // made if missing
-	Create             // created, or emptied if it exists
+	Write              // created if missing
+	Create             // created, or truncated if it exists
 )
 
-// SyncError is a failed fsync: nobody knows what it kept, and it is never repeated.
+// SyncError reports a failed fsync. It is unknown which data reached the disk, and the fsync must not be retried.
 type SyncError struct{ Err error }
 
 func (e SyncError) Error() string { return e.Err.Error() }
 
-// Unwrap gives the cause.
+// Unwrap returns the underlying error.
 func (e SyncError) Unwrap() error { return e.Err }
 
-// UnlessMissing gives an error, but none of a file that is not there.
+// UnlessMissing returns nil if err is fs.ErrNotExist, and err otherwise.
 func UnlessMissing(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -78,9 +78,8 @@ func UnlessMissing(err error) error {
 	return err
 }
 
-// Replace gives a file a new content by writing a temporary file, synced, and
-// renaming it, in a directory that it makes where it is missing. Where named,
-// the new name is made durable too.
+// Replace atomically replaces a file's content by writing, syncing and renaming a temporary file. It creates the parent
+// directory if necessary. If named is true, it also syncs the directory to make the rename durable.
 func Replace(fsys FS, name string, content []byte, named bool) error {
 	temp := name + ".tmp"
 	w, err := NewWriter(fsys, temp)
@@ -108,14 +107,14 @@ func Replace(fsys FS, name string, content []byte, named bool) error {
 	return fsys.SyncDir(path.Dir(name))
 }
 
-// Writer writes a file from its beginning to its end.
+// Writer is a buffered, sequential file writer.
 type Writer struct {
-	Size int64 // what was written
+	Size int64 // bytes written so far
 	f    File
 	buf  *bufio.Writer
 }
 
-// NewWriter creates or empties a file.
+// NewWriter creates or truncates a file and returns a Writer for it.
 func NewWriter(fsys FS, name string) (*Writer, error) {
 	f, err := fsys.Open(name, Create)
 	if err != nil {
@@ -124,7 +123,7 @@ func NewWriter(fsys FS, name string) (*Writer, error) {
 	return &Writer{f: f, buf: bufio.NewWriterSize(io.NewOffsetWriter(f, 0), writeSize)}, nil
 }
 
-// writeSize is how many bytes a Writer writes at a time.
+// writeSize is the buffer size of a Writer.
 const writeSize = 64 << 10
 
 // Write implements io.Writer.
@@ -134,7 +133,7 @@ func (w *Writer) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// Finish makes durable what was written, and closes the file.
+// Finish flushes, syncs and closes the file.
 func (w *Writer) Finish() error {
 	defer w.Close()
 	if err := w.buf.Flush(); err != nil {
@@ -143,10 +142,10 @@ func (w *Writer) Finish() error {
 	return w.f.Sync()
 }
 
-// Close closes a file that is going to be removed, or was finished.
+// Close closes the file without flushing it. It is for files that are finished or about to be removed.
 func (w *Writer) Close() { _ = w.f.Close() }
 
-// SyncFile makes durable what a file holds.
+// SyncFile makes the content of the named file durable.
 func SyncFile(fsys FS, name string) error {
 	f, err := fsys.Open(name, Write)
 	if err != nil {
@@ -156,7 +155,7 @@ func SyncFile(fsys FS, name string) error {
 	return f.Sync()
 }
 
-// ReadAll reads a whole file; of a missing one it gives nil.
+// ReadAll returns the content of a file, or nil, nil if the file does not exist.
 func ReadAll(fsys FS, name string) ([]byte, error) {
 	f, err := fsys.Open(name, Read)
 	if err != nil {
@@ -183,8 +182,7 @@ func ReadFull(r io.ReaderAt, b []byte, at int64) error {
 	return err
 }
 
-// Says names the cause of a failed file operation in words that tell an
-// operator what to do.
+// Says describes the cause of a failed file operation in terms that an operator can act on.
 func Says(err error) string {
 	switch {
 	case errors.Is(err, syscall.ENOSPC):
