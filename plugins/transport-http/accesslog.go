@@ -10,15 +10,15 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// The most bytes of what a client wrote in an entry of the call log.
+// Size limits, in bytes, for client-supplied values in an access log entry.
 const (
 	longestMethod = 64
 	longestPath   = 512
 )
 
-// logRequest writes the entry that access_log asks for, once the answer was handed to the
-// connection, whose buffer net/http empties behind it, or was broken off. Of the query
-// there is nothing, and the station says which path to show: both may hold a token.
+// logRequest writes an access log entry after the response has completed or been aborted. net/http may not have flushed
+// the response yet. Queries and paths can contain tokens, so the query is omitted and the station chooses the path to
+// log.
 func (h *handler) logRequest(r *http.Request, w *response, began time.Time, whole bool) {
 	request := ""
 	if ids := w.Header()["X-Request-Id"]; len(ids) > 0 {
@@ -57,13 +57,13 @@ func objectOf(path string) id.Object {
 	return object
 }
 
-// shownPath gives the path of a request as the log may have it.
+// shownPath returns the form of the request path that is safe to log.
 func shownPath(r *http.Request, w *response) string {
 	switch {
 	case r.Pattern != "":
 		return r.Pattern
 	case w.status == 0 && r.URL.Path != "/" && !strings.HasPrefix(r.URL.Path, "/objects/"):
-		return "/…" // the client left before the station could say what is secret
+		return "/…" // the client disconnected before the station could redact the path
 	}
 	return r.URL.Path
 }

@@ -16,26 +16,26 @@ import (
 	"github.com/dbbasic/station/sdk/socket"
 )
 
-// conn is a connection that holds a slot, and whose writes end in a time that
-// grows with their length, so that a client that does not read cannot keep it.
+// conn is a connection that occupies a listener slot. Each write has a deadline that grows with its size, so that a
+// client cannot hold the slot by not reading.
 type conn struct {
 	net.Conn
-	bytes io.ReadWriter // the same connection's, at less cost
+	bytes io.ReadWriter // faster I/O path for the same connection
 	of    *limited
 	once  sync.Once
-	wake  chan struct{} // ends what rests
+	wake  chan struct{} // wakes a read that is parked in rest
 
 	client       netip.Addr   // see limited.clientOf
 	readingSince atomic.Int64 // limited.clock when the current wait for request bytes began; 0 if there is none
 
-	markName, markValue string // the header that showed that a proxy made it, see keepMark
+	markName, markValue string // header that identified the peer as a proxy; see keepMark
 
 	mu     sync.Mutex
-	waits  bool // for the first byte of a request
-	active bool // a request is being read or answered
+	waits  bool // waiting for the first byte of a request
+	active bool // a request is being read or handled
 	closed bool
-	rests  bool // a read that looks for the client's end, see rest
-	seen   bool // by the last look at those that rest
+	rests  bool // a read is parked in rest
+	seen   bool // the previous scan saw the parked read
 	reads  deadline
 	writes deadline
 }
@@ -45,7 +45,7 @@ func newConn(c net.Conn, of *limited) *conn {
 		reads: deadline{move: c.SetReadDeadline}, writes: deadline{move: c.SetWriteDeadline}}
 }
 
-// state takes note of what net/http does with the connection.
+// state records a connection state change from net/http.
 func (c *conn) state(s http.ConnState) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -53,7 +53,7 @@ func (c *conn) state(s http.ConnState) {
 	c.active = s == http.StateActive
 }
 
-// Read notes that a request begins.
+// Read implements net.Conn. It also records when a request starts to arrive.
 func (c *conn) Read(b []byte) (n int, err error) {
 	if len(b) == 1 {
 		if err := c.rest(); err != nil {
@@ -68,7 +68,7 @@ func (c *conn) Read(b []byte) (n int, err error) {
 	waits := c.waits
 	c.mu.Unlock()
 	if waits {
-		runtime.Gosched() // where others have work, the request is there behind it, and nobody need wait for it
+		runtime.Gosched() // under load, the request often arrives during the yield, so the read does not block
 	}
 	for again := err == nil; again; {
 		n, err = c.bytes.Read(b)
@@ -81,10 +81,9 @@ func (c *conn) Read(b []byte) (n int, err error) {
 	return n, err
 }
 
-// rest keeps the read of one byte by which net/http hears of a client that goes away
-// while its request is answered. It begins one with each request, and breaks it off with
-// the answer; nearly always nothing has come. So it reads only where the answer takes
-// longer than restTime. The error is that of a deadline: it was broken off.
+// rest parks the one-byte background read that net/http uses to detect a client disconnect. net/http starts that read
+// for every request and aborts it after the response, almost always without having received anything. Parking skips the
+// read unless the response takes longer than restTime. rest returns os.ErrDeadlineExceeded if the read was aborted.
 func (c *conn) rest() error {
 	c.mu.Lock()
 	if c.rests = c.active && !c.closed && c.reads.due.IsZero(); c.rests {
@@ -101,7 +100,7 @@ func (c *conn) rest() error {
 	return nil
 }
 
-// lookUp ends a rest, with mu held.
+// lookUp wakes the read that is parked in rest, if any. The caller holds c.mu.
 func (c *conn) lookUp() {
 	if c.rests {
 		c.rests = false
@@ -120,17 +119,17 @@ func (c *conn) wakeIfParked() bool {
 	return c.rests
 }
 
-// hasten gives a connection that waits for a request silentTime.
+// hasten shortens the read deadline to silentTime if the connection is waiting for a request.
 func (c *conn) hasten() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.waits {
-		_ = c.reads.until(time.Now().Add(silentTime)) // one that is closed needs none
+		_ = c.reads.until(time.Now().Add(silentTime)) // a closed connection needs no deadline
 	}
 }
 
-// SetReadDeadline gives a connection that waits for a request no more than
-// silentTime once the listener ends.
+// SetReadDeadline implements net.Conn. During shutdown, it caps the deadline at silentTime if the connection is waiting
+// for a request.
 func (c *conn) SetReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -144,23 +143,23 @@ func (c *conn) SetReadDeadline(t time.Time) error {
 	return err
 }
 
-// SetWriteDeadline lasts until the next Write, which has a deadline of its own.
+// SetWriteDeadline implements net.Conn. The deadline applies only until the next Write, which sets its own.
 func (c *conn) SetWriteDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.writes.until(t)
 }
 
-// SetDeadline sets both.
+// SetDeadline sets the read and write deadlines.
 func (c *conn) SetDeadline(t time.Time) error {
 	return errors.Join(c.SetReadDeadline(t), c.SetWriteDeadline(t))
 }
 
-// Write gives each piece graceTime and the time it takes at minRate. Then it tries once more: a
-// system that has megabytes to send says that it takes more only once a third of them has left,
-// which may take a client longer that is fast enough.
+// Write implements net.Conn. Its deadline is graceTime plus the time that b takes at minRate. After a timeout it tries
+// once more, because the OS reports a full socket as writable only after a third of its buffer has drained. With a
+// buffer of several megabytes, even a client that meets minRate can take longer than that.
 func (c *conn) Write(b []byte) (sent int, err error) {
-	runtime.Gosched() // answers that came together leave together: a client with many connections wakes once
+	runtime.Gosched() // batches concurrent responses, so that a client with many connections wakes only once
 	c.mu.Lock()
 	c.writes.due = time.Now().Add(allowance(len(b)))
 	err = c.writes.startIO()
@@ -181,18 +180,17 @@ func (c *conn) Write(b []byte) (sent int, err error) {
 	return sent, err
 }
 
-// deadline is when the reads or the writes of a connection end. The system's is moved
-// only where a read or a write meets it, and only to an earlier time: what ends too early
-// puts it off and goes on. net/http sets some eight deadlines for each request, nearly all
-// of them later than the one before, and each would be a timer.
+// deadline is a read or write deadline that is applied lazily. net/http sets about eight deadlines per request, nearly
+// all later than the previous one, and each would update a timer. The real deadline is therefore changed only for
+// actual I/O, and only to make it earlier. If it expires too early, it is extended and the I/O is retried.
 type deadline struct {
-	move func(time.Time) error // the system's
-	due  time.Time             // as it was asked for; zero means none
-	set  time.Time             // the system's
-	busy bool                  // something is under way
+	move func(time.Time) error // sets the real deadline
+	due  time.Time             // requested deadline; zero means none
+	set  time.Time             // current real deadline
+	busy bool                  // I/O is in progress
 }
 
-// until asks for another deadline.
+// until changes the requested deadline to t.
 func (d *deadline) until(t time.Time) error {
 	d.due = t
 	if d.busy {
@@ -207,7 +205,7 @@ func (d *deadline) startIO() error {
 	return d.hurry()
 }
 
-// hurry moves the system's to a due one that is earlier.
+// hurry applies the requested deadline if it is earlier than the real one.
 func (d *deadline) hurry() error {
 	if d.due.IsZero() || !d.set.IsZero() && !d.due.Before(d.set) {
 		return nil
@@ -216,8 +214,8 @@ func (d *deadline) hurry() error {
 	return d.move(d.set)
 }
 
-// ended stands behind what gave n and err. It reports whether that is to go on, since
-// its deadline was not due.
+// ended is called with the result of a read or write. It reports whether the caller should retry because the operation
+// timed out before the requested deadline.
 func (d *deadline) ended(n int, err error) (again bool) {
 	if n == 0 && err != nil && isTimeout(err) && (d.due.IsZero() || time.Now().Before(d.due)) {
 		d.set = d.due
@@ -229,19 +227,19 @@ func (d *deadline) ended(n int, err error) (again bool) {
 
 type connKey struct{}
 
-// withConn lets connOf find the connection of a request.
+// withConn stores c in the context for connOf.
 func withConn(ctx context.Context, c net.Conn) context.Context {
 	return context.WithValue(ctx, connKey{}, c)
 }
 
-// connOf gives the connection of a request, nil in a test without one.
+// connOf returns the connection of a request, or nil in tests that have none.
 func connOf(r *http.Request) *conn {
 	c, _ := r.Context().Value(connKey{}).(*conn)
 	return c
 }
 
-// CloseWrite lets net/http close gently: the client reads the answer to a
-// request that was refused half-way, not a reset.
+// CloseWrite lets net/http half-close the connection, so that a client whose request was rejected midway receives the
+// response instead of a reset.
 func (c *conn) CloseWrite() error {
 	if half, ok := c.Conn.(interface{ CloseWrite() error }); ok {
 		return half.CloseWrite()
@@ -249,11 +247,11 @@ func (c *conn) CloseWrite() error {
 	return nil
 }
 
-// Close frees the slot.
+// Close closes the connection and frees its slot.
 func (c *conn) Close() error {
 	defer c.once.Do(c.release)
 	c.mu.Lock()
-	c.closed = true // nothing looks at it from now on
+	c.closed = true // prevents parking, since scans will no longer visit this connection
 	c.lookUp()
 	c.mu.Unlock()
 	return c.Conn.Close()
@@ -272,7 +270,7 @@ func (c *conn) release() {
 	c.of.open.Done()
 }
 
-// allowance is how long n bytes may take.
+// allowance returns the time allowed for writing n bytes.
 func allowance(n int) time.Duration {
 	return graceTime + time.Duration(n/minRate)*time.Second + time.Duration(n%minRate)*time.Second/minRate
 }

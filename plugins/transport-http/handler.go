@@ -9,11 +9,11 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// handler passes requests to the station, and keeps count.
+// handler passes requests to the station and records metrics and the access log.
 type handler struct {
 	log       *slog.Logger
 	station   http.Handler
-	stopping  context.Context // ends when the transport is to end: no connection takes another request then
+	stopping  context.Context // canceled at shutdown, which disables keep-alive
 	counts    *counts
 	accessLog bool
 }
@@ -34,9 +34,8 @@ func (h *handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	whole = true
 }
 
-// keepMark has what showed that a proxy sent a request hold for all that come behind it on
-// the connection: a proxy may take for the body of one request what the station takes for
-// the next.
+// keepMark copies the header that identified a proxied request to all later requests on the connection. This defends
+// against request smuggling, in which the station parses as a new request what the proxy treated as a body.
 func (c *conn) keepMark(r *http.Request) {
 	name, value := transport.ProxyMark(r)
 	switch {
@@ -47,13 +46,13 @@ func (c *conn) keepMark(r *http.Request) {
 	}
 }
 
-// response is an answer whose status and bytes are counted.
+// response is an http.ResponseWriter that records the status and the body size.
 type response struct {
 	http.ResponseWriter
 	handler *handler
-	status  int   // the final one; 0 before it was handed to the connection
-	bytes   int64 // of the body that the connection has
-	failed  bool  // the connection took no more
+	status  int   // final status; 0 until the header is written
+	bytes   int64 // body bytes written
+	failed  bool  // a write failed
 }
 
 // WriteHeader implements http.ResponseWriter.

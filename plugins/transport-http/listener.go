@@ -36,10 +36,10 @@ type limited struct {
 	slots  chan struct{}
 	once   sync.Once
 	closed chan struct{}
-	open   sync.WaitGroup // one for each connection
+	open   sync.WaitGroup // counts the open connections
 	counts *counts
-	ending atomic.Bool // end was called
-	looks  atomic.Bool // a look at those that rest is to come
+	ending atomic.Bool // stopAccepting has been called
+	looks  atomic.Bool // a call to scanParked is scheduled
 
 	started   time.Time      // the origin of clock
 	perClient int            // connections of one client address; 0 for no limit
@@ -49,7 +49,7 @@ type limited struct {
 
 	mu      sync.Mutex
 	clients map[netip.Addr]int // open connections by conn.client
-	last    time.Time          // when the last connection is taken; zero before stopAccepting
+	last    time.Time          // deadline for accepting queued connections; zero before stopAccepting
 	conns   map[*conn]struct{}
 }
 
@@ -63,7 +63,7 @@ func (l *limited) Accept() (net.Conn, error) {
 		c, err := l.Listener.Accept()
 		if err != nil {
 			if l.ending.Load() {
-				err = net.ErrClosed // no fault after which net/http would try again
+				err = net.ErrClosed // net/http would retry after a timeout error
 			}
 			return nil, err
 		}
@@ -162,16 +162,15 @@ func (l *limited) track(accepted net.Conn, client netip.Addr) *conn {
 	return c
 }
 
-// stopAccepting stops taking connections. Those that wait for a request are closed if none
-// begins within silentTime; the others end with their answers, which say so.
+// stopAccepting starts a graceful shutdown. Idle connections are closed unless a request starts within silentTime. The
+// others are closed after their response, which includes "Connection: close".
 //
-// http.Server.Shutdown closes idle connections whatever has just arrived on them,
-// also a request that its handler has begun with, and waits 5 s for connections
-// that never sent a byte, as browsers open some in advance.
+// http.Server.Shutdown is not suitable. It closes idle connections even if a request has just arrived and its handler
+// has started. It also waits 5 s for connections that never sent a byte, which browsers open in advance.
 func (l *limited) stopAccepting() {
 	l.mu.Lock()
 	l.last = time.Now().Add(silentTime)
-	l.ending.Store(true) // before hasten: what a connection sets later keeps to it by itself
+	l.ending.Store(true) // before hasten, so that SetReadDeadline caps any later deadline
 	for c := range l.conns {
 		c.hasten()
 	}
@@ -179,11 +178,11 @@ func (l *limited) stopAccepting() {
 	if !l.hurry() {
 		_ = l.Close() // nothing can be done about a listener that does not close
 	}
-	time.AfterFunc(silentTime, l.release) // an Accept that waits for a slot takes nobody any more
+	time.AfterFunc(silentTime, l.release) // unblocks an Accept that is waiting for a slot
 }
 
-// hurry has the next Accept end where no connection is in the queue. It reports
-// whether the time for that is not over.
+// hurry makes the next Accept time out if no connection is queued. It returns false if the time for accepting queued
+// connections is over, or if the deadline cannot be set.
 func (l *limited) hurry() bool {
 	timed, ok := l.Listener.(interface{ SetDeadline(time.Time) error })
 	l.mu.Lock()
@@ -192,8 +191,8 @@ func (l *limited) hurry() bool {
 	return ok && time.Now().Before(last) && timed.SetDeadline(time.Now().Add(queueTime)) == nil
 }
 
-// lookLater has a look at the connections that rest in restTime, and again until none
-// rests. One timer serves them all.
+// lookLater schedules a scan for parked reads after restTime. Scans repeat until no read is parked. All connections
+// share one timer.
 func (l *limited) lookLater() {
 	if !l.looks.Load() && l.looks.CompareAndSwap(false, true) {
 		time.AfterFunc(restTime, l.scanParked)
@@ -201,7 +200,7 @@ func (l *limited) lookLater() {
 }
 
 func (l *limited) scanParked() {
-	l.looks.Store(false) // first: whoever rests from now on begins another
+	l.looks.Store(false) // cleared first, so that a read that parks from now on schedules another scan
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	rest := false
@@ -213,11 +212,11 @@ func (l *limited) scanParked() {
 	}
 }
 
-// Close also ends an Accept that waits for a slot.
+// Close closes the listener and unblocks an Accept that is waiting for a slot.
 func (l *limited) Close() error {
 	l.release()
 	return l.Listener.Close()
 }
 
-// release ends an Accept that waits for a slot.
+// release unblocks an Accept that is waiting for a slot.
 func (l *limited) release() { l.once.Do(func() { close(l.closed) }) }

@@ -7,8 +7,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// counts is what the transport counts. All of it is of bytes and requests, none
-// of what they ask for: that is the kernel's to count.
+// counts holds the transport's metrics. They cover only connections, bytes and statuses. The kernel counts what the
+// requests do.
 type counts struct {
 	open, accepted atomic.Int64 // connections
 	received, sent atomic.Int64 // bytes
@@ -22,7 +22,10 @@ func (t *Transport) Metrics(context.Context) []plugin.Metric {
 		return plugin.Metric{Name: name, Help: help, Type: plugin.Counter, Samples: plugin.One(float64(n.Load()))}
 	}
 	requests := plugin.Metric{
-		Name: "requests_total", Help: "Requests that were answered, by the first digit of their status.", Type: plugin.Counter, Label: "status",
+		Name:  "requests_total",
+		Help:  "Requests that were answered, by the first digit of their status.",
+		Type:  plugin.Counter,
+		Label: "status",
 	}
 	for i := 2; i < len(c.statuses); i++ {
 		requests.Samples = append(requests.Samples, plugin.Sample{Label: string(rune('0'+i)) + "xx", Value: float64(c.statuses[i].Load())})

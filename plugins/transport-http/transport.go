@@ -1,6 +1,5 @@
-// Package transporthttp answers HTTP requests with net/http. What they ask for is the
-// station's to answer; the transport bounds connections, headers and slow clients, and ends
-// in order.
+// Package transporthttp is the bundled HTTP transport, built on net/http. It limits connections, header sizes and slow
+// clients, and shuts down gracefully. The station's handler produces all responses.
 package transporthttp
 
 import (
@@ -19,19 +18,19 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// The limits of the server. DESIGN.md says why they are what they are.
+// Server limits. See DESIGN.md for the rationale.
 const (
-	headerTime  = 10 * time.Second       // to send all headers of a request
-	headerBytes = 64 << 10               // request line and headers
-	idleTime    = 2 * time.Minute        // between two requests of a connection
-	silentTime  = 100 * time.Millisecond // a connection without a request may say nothing for this while the station stops
-	restTime    = 100 * time.Millisecond // an answer that takes this, or twice as long, begins to look whether its client is there
-	queueTime   = 20 * time.Millisecond  // without a new connection, and the station that stops takes none
-	graceTime   = 10 * time.Second       // a write may take this and len/minRate
+	headerTime  = 10 * time.Second       // time to send all headers of a request
+	headerBytes = 64 << 10               // maximum size of the request line and headers
+	idleTime    = 2 * time.Minute        // maximum idle time between requests on a connection
+	silentTime  = 100 * time.Millisecond // time that an idle connection has to start a request during shutdown
+	restTime    = 100 * time.Millisecond // disconnect detection starts after one to two times this delay
+	queueTime   = 20 * time.Millisecond  // during shutdown, accepting ends once the queue has been empty for this long
+	graceTime   = 10 * time.Second       // time allowed for a write, in addition to len/minRate
 	minRate     = 32 << 10               // bytes per second
-	lastTime    = 100 * time.Millisecond // for a last try of a write whose time is over
-	maxConns    = 4096                   // open connections, unless set otherwise; others wait in the listener's queue
-	clientConns = 512                    // open connections of one client address, unless set otherwise
+	lastTime    = 100 * time.Millisecond // time allowed for the final attempt after a write times out
+	maxConns    = 4096                   // default for max_connections; further connections wait in the listen queue
+	clientConns = 512                    // default for max_connections_per_client
 	stallTime   = 250 * time.Millisecond // a full listener may evict a connection whose client has been silent for this long
 )
 
@@ -47,16 +46,16 @@ var schema = plugin.Schema{{
 	Doc: "Whether the station's log gets an entry for each request: method, path without its query, status, bytes, duration, request id and object.",
 }}
 
-// Transport is the HTTP transport.
+// Transport implements transport.Transport for HTTP/1.1.
 type Transport struct {
 	log     *slog.Logger
 	version string
 	use     atomic.Pointer[settings] // nil before Configure
-	broken  atomic.Value             // string: why Serve gave up
+	broken  atomic.Value             // string that describes why Serve failed
 	counts  counts
 }
 
-// settings are what Configure was told.
+// settings holds the options parsed by Configure.
 type settings struct {
 	maxConns    int
 	clientConns int
@@ -66,17 +65,17 @@ type settings struct {
 
 var _ transport.Transport = (*Transport)(nil)
 
-// New returns a transport that logs to log and calls itself version.
+// New returns an unconfigured transport. version is the plugin version that Info reports.
 func New(log *slog.Logger, version string) *Transport {
 	return &Transport{log: log, version: version}
 }
 
-// Info says who the plugin is.
+// Info implements plugin.Plugin.
 func (t *Transport) Info() plugin.Info {
 	return plugin.Info{Name: "http", Kind: plugin.Transport, Version: t.version, Options: schema}
 }
 
-// Configure takes the options.
+// Configure implements plugin.Plugin.
 func (t *Transport) Configure(_ context.Context, c plugin.Config) error {
 	v, err := schema.Parse(c.Options)
 	if err != nil {
@@ -98,7 +97,7 @@ func (t *Transport) Configure(_ context.Context, c plugin.Config) error {
 	return nil
 }
 
-// Health is good until Serve has failed.
+// Health implements plugin.Plugin. The transport is healthy unless Serve has failed.
 func (t *Transport) Health(context.Context) plugin.Health {
 	if problem, ok := t.broken.Load().(string); ok {
 		return plugin.Health{Problem: problem}
@@ -106,21 +105,22 @@ func (t *Transport) Health(context.Context) plugin.Health {
 	return plugin.Health{OK: true}
 }
 
-// Close has nothing to release: Serve ends with its context.
+// Close implements plugin.Plugin. It does nothing, because Serve stops when its context is canceled.
 func (t *Transport) Close(context.Context) error { return nil }
 
-// Serve answers HTTP requests until ctx ends; see transport.Transport. Errors:
-// errs.Invalid before Configure, errs.Unavailable where ln fails.
+// Serve implements transport.Transport. It serves HTTP requests until ctx is canceled. It returns errs.Invalid if
+// Configure has not been called or ln is nil, and errs.Unavailable if ln fails.
 func (t *Transport) Serve(ctx context.Context, ln net.Listener, station http.Handler) error {
 	use := t.use.Load()
 	if use == nil {
 		return errs.New(errs.Invalid, "", "The HTTP transport was not configured.")
 	}
 	if ln == nil {
-		return errs.New(errs.Invalid, "", `The HTTP transport needs to be told where it answers: write listen = "127.0.0.1:8001" in its block.`)
+		return errs.New(errs.Invalid, "",
+			`The HTTP transport needs to be told where it answers: write listen = "127.0.0.1:8001" in its block.`)
 	}
 	if u, ok := ln.(*net.UnixListener); ok {
-		u.SetUnlinkOnClose(false) // the socket file is the kernel's
+		u.SetUnlinkOnClose(false) // the kernel owns the socket file
 	}
 	conns := limitConns(ln, use.maxConns)
 	conns.counts = &t.counts
@@ -153,14 +153,14 @@ func (t *Transport) drain(conns *limited) {
 	}
 }
 
-// newServer returns a server with all limits set. Those of a request's body are
-// the handler's, those of a response the connection's.
+// newServer returns a server with header and idle limits. The handler limits request bodies, and conn limits response
+// writes.
 func newServer(log *slog.Logger, h http.Handler) *http.Server {
 	var protocols http.Protocols
 	protocols.SetHTTP1(true)
 	return &http.Server{
 		Handler:                      h,
-		DisableGeneralOptionsHandler: true, // "OPTIONS *" gets a JSON answer too
+		DisableGeneralOptionsHandler: true, // "OPTIONS *" gets a JSON response too
 		ReadHeaderTimeout:            headerTime,
 		IdleTimeout:                  idleTime,
 		MaxHeaderBytes:               headerBytes - 4096, // net/http adds 4096
