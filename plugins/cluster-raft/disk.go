@@ -16,11 +16,11 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// disk is raft's store in a folder. It remembers whether the disk took the newest entries.
+// disk stores the Raft log and snapshots in a folder. It records whether the last log write succeeded.
 type disk struct {
 	*raftboltdb.BoltStore
 	raft.SnapshotStore
-	last atomic.Pointer[error] // of the last write; nil before that
+	last atomic.Pointer[error] // result of the last write; nil before the first
 }
 
 var _ store = (*disk)(nil)
@@ -51,7 +51,7 @@ func openDisk(folder string, log hclog.Logger) (*disk, error) {
 
 func (d *disk) close() error { return d.BoltStore.Close() }
 
-// problem gives the error of the last write.
+// problem returns the error of the last write, if any.
 func (d *disk) problem() error {
 	if last := d.last.Load(); last != nil {
 		return *last

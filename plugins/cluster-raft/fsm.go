@@ -9,12 +9,12 @@ import (
 	"github.com/dbbasic/station/sdk/cluster"
 )
 
-// fsm is what raft replicates.
+// fsm is the replicated state machine.
 type fsm struct{ state *cluster.State }
 
 var _ raft.FSM = fsm{}
 
-// outcome is what fsm.Apply gives.
+// outcome is the result of fsm.Apply.
 type outcome struct {
 	changed cluster.Changed
 	err     error
@@ -26,7 +26,7 @@ func (f fsm) Apply(l *raft.Log) any {
 	return outcome{changed, err}
 }
 
-// Snapshot implements raft.FSM. No change is applied meanwhile.
+// Snapshot implements raft.FSM. Raft never calls it concurrently with Apply.
 func (f fsm) Snapshot() (raft.FSMSnapshot, error) {
 	data, err := f.state.MarshalJSON()
 	return snapshot(data), err

@@ -8,8 +8,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// logger gives raft a logger that writes to log, as debug: raft repeats itself while a station
-// is away, which the kernel reports once.
+// logger returns an hclog.Logger that forwards to log at debug level. Raft logs repeatedly while a station is
+// unreachable, whereas the kernel reports that once.
 func logger(log *slog.Logger) hclog.Logger {
 	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Level: hclog.Off, Output: io.Discard})
 	l.RegisterSink(sink{log})

@@ -13,17 +13,17 @@ import (
 )
 
 const (
-	// A follower that has not heard its leader for so long calls an election.
+	// A follower starts an election after this long without contact with the leader.
 	electionTimeout = time.Second
-	// A leader that has not heard most voters for so long leads no more.
+	// A leader steps down after this long without contact with a quorum.
 	leaseTimeout = 500 * time.Millisecond
-	// Followers learn after up to twice as long that a change is decided, if no other follows.
+	// Followers learn of a commit within twice this time, even if no other change follows.
 	commitTimeout = 100 * time.Millisecond
 	// How long a change to the store or the membership waits for earlier ones.
 	queueTimeout = 5 * time.Second
 )
 
-// store is where a node keeps its log, its votes and its snapshots.
+// store persists a node's log, votes and snapshots.
 type store interface {
 	raft.LogStore
 	raft.StableStore
@@ -41,8 +41,8 @@ func openNode(o cluster.Open, state *cluster.State, s store, log hclog.Logger) (
 	config.LocalID, config.Logger = raft.ServerID(o.ID), log
 	config.HeartbeatTimeout, config.ElectionTimeout = electionTimeout, electionTimeout
 	config.LeaderLeaseTimeout, config.CommitTimeout = leaseTimeout, commitTimeout
-	config.SnapshotThreshold, config.TrailingLogs = 1000, 1000 // an entry may hold the texts of many scripts
-	config.ShutdownOnRemove = false                            // the kernel decides what becomes of a station that was removed
+	config.SnapshotThreshold, config.TrailingLogs = 1000, 1000 // one entry can contain many scripts
+	config.ShutdownOnRemove = false                            // the kernel decides what happens to a removed station
 
 	t := newTransport(o, log)
 	if err := prepare(o, config, s, t); err != nil {
@@ -56,7 +56,7 @@ func openNode(o cluster.Open, state *cluster.State, s store, log hclog.Logger) (
 	return &node{raft: r, transport: t}, nil
 }
 
-// prepare founds or recovers a cluster where o says so.
+// prepare bootstraps or recovers a cluster if o requests it.
 func prepare(o cluster.Open, config *raft.Config, s store, t raft.Transport) error {
 	alone := raft.Configuration{Servers: []raft.Server{{ID: config.LocalID, Address: raft.ServerAddress(o.ID)}}}
 	used, err := raft.HasExistingState(s, s, s)
@@ -66,7 +66,7 @@ func prepare(o cluster.Open, config *raft.Config, s store, t raft.Transport) err
 		return errs.New(errs.Invalid, "", "There is nothing to recover: this station has taken part in no cluster.")
 	case o.Recover:
 		err = raft.RecoverCluster(config, fsm{cluster.NewState()}, s, s, s, t, alone)
-	case o.Found && !used: // else it was founded before this process
+	case o.Found && !used: // otherwise an earlier process already bootstrapped it
 		err = raft.BootstrapCluster(config, s, s, s, t, alone)
 	}
 	if err != nil {
@@ -75,10 +75,10 @@ func prepare(o cluster.Open, config *raft.Config, s store, t raft.Transport) err
 	return nil
 }
 
-// close lets another station lead at once, where there is one, and ends the node.
+// close transfers leadership, if possible, and shuts the node down.
 func (n *node) close() {
 	if n.leads() {
-		_ = n.raft.LeadershipTransfer().Error() // without it the others notice later
+		_ = n.raft.LeadershipTransfer().Error() // on failure, the others hold an election after a timeout
 	}
 	n.halt()
 }
@@ -122,7 +122,7 @@ func (n *node) setMember(s cluster.Member) error {
 	return nil
 }
 
-// undecided gives the error of a change that raft did not decide, or not in time.
+// undecided wraps the error of a change that Raft rejected or did not commit in time.
 func undecided(op string, err error) error {
 	e := errs.Wrap(errs.Unavailable, op, err, "The stations of the cluster could not decide this in time.")
 	if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) || errors.Is(err, raft.ErrLeadershipTransferInProgress) {
@@ -143,10 +143,11 @@ func (n *node) status() cluster.Status {
 	return s
 }
 
-// stored reads what raft says of its disk. The last entry may be in a snapshot alone.
+// stored extracts the current term and the last stored entry from Raft's stats. That entry may exist only in a
+// snapshot.
 func stored(stats map[string]string) cluster.Stored {
 	number := func(name string) uint64 {
-		n, _ := strconv.ParseUint(stats[name], 10, 64) // raft writes nothing else
+		n, _ := strconv.ParseUint(stats[name], 10, 64) // Raft always writes valid numbers
 		return n
 	}
 	s := cluster.Stored{Term: number("term"), EntryTerm: number("last_log_term"), Entry: number("last_log_index")}

@@ -1,7 +1,7 @@
-// Package clusterraft is the bundled cluster plugin: the store of sdk/cluster in hashicorp/raft.
-// It needs neither addresses nor TLS: the kernel connects it with the other stations.
+// Package clusterraft is the bundled cluster plugin. It implements the store of sdk/cluster with hashicorp/raft. It
+// needs no addresses or TLS, because the kernel provides the connections to other stations.
 //
-// Read node.go for how raft is run.
+// See node.go for how Raft is configured and run.
 package clusterraft
 
 import (
@@ -14,12 +14,12 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Raft is the plugin.
+// Raft implements cluster.Cluster and cluster.Voters.
 type Raft struct {
 	log     *slog.Logger
 	version string
 	state   *cluster.State
-	disk    *disk                // since Configure
+	disk    *disk                // nil before Configure
 	node    atomic.Pointer[node] // nil before Open
 }
 
@@ -28,7 +28,7 @@ var (
 	_ cluster.Voters  = (*Raft)(nil)
 )
 
-// New gives a plugin that waits for Configure.
+// New returns an unconfigured plugin. version is the plugin version that Info reports.
 func New(log *slog.Logger, version string) *Raft {
 	return &Raft{log: log, version: version, state: cluster.NewState()}
 }
@@ -48,7 +48,7 @@ func (r *Raft) Configure(_ context.Context, c plugin.Config) error {
 	return err
 }
 
-// Health implements plugin.Plugin. A station without a leader is well: Status tells of that.
+// Health implements plugin.Plugin. A missing leader does not make the plugin unhealthy; Status reports that.
 func (r *Raft) Health(context.Context) plugin.Health {
 	if r.disk != nil {
 		if err := r.disk.problem(); err != nil {
@@ -142,7 +142,12 @@ func (r *Raft) Metrics(context.Context) []plugin.Metric {
 	}
 	return []plugin.Metric{
 		{Name: "term", Help: "Number of the newest election that this station knows of.", Type: plugin.Gauge, Samples: plugin.One(term)},
-		{Name: "commit_index", Help: "Number of the newest entry that the stations agreed on.", Type: plugin.Gauge, Samples: plugin.One(index)},
+		{
+			Name:    "commit_index",
+			Help:    "Number of the newest entry that the stations agreed on.",
+			Type:    plugin.Gauge,
+			Samples: plugin.One(index),
+		},
 		{Name: "leader", Help: "1 if this station leads the cluster.", Type: plugin.Gauge, Samples: plugin.One(leads)},
 	}
 }

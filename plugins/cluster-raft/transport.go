@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	rpcTimeout = 10 * time.Second       // for one message and its answer
-	tryEvery   = 500 * time.Millisecond // how often the leader looks for a station that is away
+	rpcTimeout = 10 * time.Second       // timeout for one RPC round trip
+	tryEvery   = 500 * time.Millisecond // interval at which the leader retries an unreachable station
 )
 
-// transport is raft's own one over the kernel's connections. The id of a station is its address.
+// transport runs Raft's network transport over the kernel's connections. A station's ID serves as its address.
 type transport struct {
 	*raft.NetworkTransport
-	raft    atomic.Pointer[raft.Raft] // nil until it runs
+	raft    atomic.Pointer[raft.Raft] // nil until Raft has started
 	stopped chan struct{}
 	stop    func()
 }
@@ -36,12 +36,14 @@ func newTransport(o cluster.Open, log hclog.Logger) *transport {
 	return t
 }
 
-// AppendEntries implements raft.Transport. Raft doubles its pause after each failure, up to 10 s,
-// and a station that came back would wait for its end. So entries wait here for the station.
-func (t *transport) AppendEntries(to raft.ServerID, at raft.ServerAddress, args *raft.AppendEntriesRequest, reply *raft.AppendEntriesResponse) error {
+// AppendEntries implements raft.Transport. It retries at a fixed interval while the station is unreachable. Raft's own
+// exponential backoff reaches 10 s, which would delay a station that has come back.
+func (t *transport) AppendEntries(
+	to raft.ServerID, at raft.ServerAddress, args *raft.AppendEntriesRequest, reply *raft.AppendEntriesResponse,
+) error {
 	for {
 		err := t.NetworkTransport.AppendEntries(to, at, args, reply)
-		heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 // raft repeats those often enough
+		heartbeat := args.PrevLogEntry == 0 && len(args.Entries) == 0 // Raft already retries heartbeats often enough
 		if err == nil || heartbeat || !t.replicates(to, args.Term) {
 			return err
 		}
@@ -53,14 +55,14 @@ func (t *transport) AppendEntries(to raft.ServerID, at raft.ServerAddress, args 
 	}
 }
 
-// replicates reports whether this station still leads, and another one takes part.
+// replicates reports whether this station is still the leader in term and the target is still a member.
 func (t *transport) replicates(to raft.ServerID, term uint64) bool {
 	r := t.raft.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term &&
 		slices.ContainsFunc(r.GetConfiguration().Configuration().Servers, func(s raft.Server) bool { return s.ID == to })
 }
 
-// stream is the kernel's network as raft.StreamLayer.
+// stream adapts the kernel's network to raft.StreamLayer.
 type stream struct {
 	cluster.Network
 	id string
