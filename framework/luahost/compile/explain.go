@@ -18,11 +18,11 @@ import (
 type Fault struct {
 	Proto     *lua.FunctionProto
 	PC        int
-	Registers []lua.LValue // of the running function
+	Registers []lua.LValue // registers of the running function
 }
 
-// Explain gives a message of the library in the words of Lua 5.1, any other as it is. The library
-// says of an instruction that failed neither what it worked on nor, for a call, of which type that was.
+// Explain rewrites a gopher-lua error message in the wording of Lua 5.1, and returns other messages unchanged. Messages
+// from gopher-lua name neither the operand of a failed instruction nor, for a call, its type.
 func (f Fault) Explain(message string) string {
 	switch {
 	case message == "attempt to call a non-function object":
@@ -31,7 +31,7 @@ func (f Fault) Explain(message string) string {
 		_, rest, _ := strings.Cut(message, "(")
 		kind, _, _ := strings.Cut(rest, ")")
 		if _, v := f.culprit(); v.Type().String() != kind {
-			return "attempt to index a " + kind + " value" // an __index that is no table
+			return "attempt to index a " + kind + " value" // __index is not a table
 		}
 		return "attempt to index " + f.blame() + f.hint()
 	case message == "__len undefined":
@@ -49,7 +49,7 @@ func (f Fault) Explain(message string) string {
 	return message
 }
 
-// blame gives the value for which the instruction failed, by its name and type.
+// blame describes the offending value by name and type.
 func (f Fault) blame() string {
 	index, v := f.culprit()
 	if n := operandName(f.Proto, f.PC, index); n.kind != "" {
@@ -58,8 +58,7 @@ func (f Fault) blame() string {
 	return fmt.Sprintf("a %s value", luavalue.TypeName(v))
 }
 
-// hint is a sentence on what the station has in place of a global, or of a library's function,
-// that there is not.
+// hint returns a sentence that suggests a replacement for an undefined global or library function, or "".
 func (f Fault) hint() string {
 	n := operandName(f.Proto, f.PC, 0)
 	isCall := f.instruction().Op == lua.OP_CALL || f.instruction().Op == lua.OP_TAILCALL
@@ -80,7 +79,7 @@ func (f Fault) hint() string {
 	return suggest(n.text)
 }
 
-// culprit finds the value for which the instruction failed, and which of its operands that is.
+// culprit returns the operand index and the value that made the instruction fail.
 func (f Fault) culprit() (index int, v lua.LValue) {
 	i := f.instruction()
 	switch i.Op {
@@ -90,12 +89,12 @@ func (f Fault) culprit() (index int, v lua.LValue) {
 		if _, ok := luavalue.Number(f.value(i.B)); ok {
 			return 1, f.value(i.C)
 		}
-	case lua.OP_CONCAT: // from the last to the first
+	case lua.OP_CONCAT: // evaluated right to left
 		for n := i.C; n >= i.B; n-- {
 			if lua.LVCanConvToString(f.value(n)) {
 				continue
 			}
-			if n == i.C && !lua.LVCanConvToString(f.value(n-1)) { // of two, Lua names the first
+			if n == i.C && !lua.LVCanConvToString(f.value(n-1)) { // if both are invalid, Lua names the first
 				n--
 			}
 			return i.C - n, f.value(n)
@@ -106,7 +105,7 @@ func (f Fault) culprit() (index int, v lua.LValue) {
 
 func (f Fault) instruction() Instruction { return Decode(f.Proto.Code[f.PC]) }
 
-// value gives a register or a constant.
+// value returns the register or constant that operand n refers to.
 func (f Fault) value(n int) lua.LValue {
 	if n&0x100 != 0 {
 		return f.Proto.Constants[n&0xff]
@@ -117,8 +116,8 @@ func (f Fault) value(n int) lua.LValue {
 	return lua.LNil
 }
 
-// instead says what scripts have here, for names that authors bring from elsewhere. An error for such a
-// name ends with the sentence. That of a table, such as `io`, holds for all fields that have none of their own.
+// instead maps each hint to the names it applies to, which authors know from other environments. The hint is appended
+// to errors about those names. A hint for a table such as `io` covers all fields that have no hint of their own.
 var instead = map[string]string{
 	"Use time.now().":                  "os.time os.clock Date time",
 	"Use time.iso().":                  "os.date",
@@ -157,7 +156,7 @@ var instead = map[string]string{
 	"Use math.floor(x + 0.5).":                                  "math.round",
 }
 
-// guesses has the sentences by the names.
+// guesses is the inverse of instead: it maps a name to its hint.
 var guesses = func() map[string]string {
 	all := map[string]string{}
 	for sentence, names := range instead {
@@ -168,10 +167,11 @@ var guesses = func() map[string]string {
 	return all
 }()
 
-// Library is the end of an error for what the folder lib lacks: the command line knows which files come with the station.
+// Library is appended to errors about a file missing from lib. The hint is conditional because only the CLI knows which
+// files ship with the station.
 const Library = `; "station init --lib" writes it if it comes with the station, else put the file there`
 
-// SuggestModule gives the end of an error for a module that there is not.
+// SuggestModule returns a hint to append to the error for a missing module.
 func SuggestModule(name string) string {
 	if module, ok := strings.CutPrefix(name, "lib/"); ok {
 		return ". Modules are named below lib: require '" + module + "'."
@@ -183,7 +183,7 @@ func SuggestModule(name string) string {
 	return cmp.Or(suggest(library), Library)
 }
 
-// described are the functions that the stub describes.
+// described lists the functions in Stub.
 var described = func() (names []string) {
 	for _, f := range regexp.MustCompile(`(?m)^function ([\w.]+)`).FindAllSubmatch(Stub, -1) {
 		names = append(names, string(f[1]))
@@ -191,8 +191,8 @@ var described = func() (names []string) {
 	return names
 }()
 
-// suggest gives the end of an error for a name that a script tried: what it has in
-// its place, else the closest name of the same library; empty where there is neither.
+// suggest returns a hint to append to the error for an undefined name: a known replacement, or else the closest name in
+// the same library. It returns "" if there is neither.
 func suggest(tried string) string {
 	if s := guesses[tried]; s != "" {
 		return ". " + s
@@ -201,7 +201,7 @@ func suggest(tried string) string {
 	if !ok || len(tried) > 64 {
 		return ""
 	}
-	best, least := "", min(3, 1+len(field)/3) // so many changes make another word of it
+	best, least := "", min(3, 1+len(field)/3) // at this edit distance it is a different word
 	for _, f := range described {
 		if strings.HasPrefix(f, library+".") {
 			if d := levenshtein.Distance(tried, f, nil); d < least {

@@ -8,16 +8,15 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// The library's compiler writes values to the locals that they are assigned to as soon as it can,
-// which is too soon for some:
+// The gopher-lua compiler stores each value in its target local as early as possible, which is sometimes too early:
 //
 //	a, b = b, a        -- both become b
-//	t.x, t.y = a, f()  -- takes an a that f has changed
-//	a = f() and 1      -- a stays as it was where f gives nil
-//	a = (f(b))         -- reads behind the locals where a is the last parameter
+//	t.x, t.y = a, f()  -- reads a after f has changed it
+//	a = f() and 1      -- leaves a unchanged if f returns nil
+//	a = (f(b))         -- reads past the locals if a is the last parameter
 //
-// fixAssign gives such a statement as Lua 5.1 runs it: what is assigned to and all values are read
-// first, and then written from the last to the first.
+// fixAssign rewrites such a statement to run as in Lua 5.1: it evaluates all targets and values first, then assigns
+// from right to left.
 //
 //	i, t[i] = i + 1, 20   -->   do local o2, k2 = t, i; local v1, v2 = i + 1, 20; o2[k2] = v2; i = v1 end
 func fixAssign(s *ast.AssignStmt) ast.Stmt {
@@ -58,16 +57,16 @@ func writtenTooSoon(to, value ast.Expr) bool {
 	return isVariable && (isLogical || isCall && call.AdjustRet)
 }
 
-// hidden is a name that no script can write.
+// hidden returns a variable name that cannot appear in source code.
 func hidden(what string, n int) string { return fmt.Sprintf("(%s %d)", what, n+1) }
 
-// variable reads a local, on the line of something else.
+// variable returns a reference to a local, positioned on the line of another node.
 func variable(name string, of ast.PositionHolder) ast.Expr {
 	return at(&ast.IdentExpr{Value: name}, of)
 }
 
-// isLocalFunction tells `local function f() end` from `local f = function() end`. The parser gives
-// both the same form, but the line of the end only to the first.
+// isLocalFunction distinguishes `local function f() end` from `local f = function() end`. The parser produces the same
+// node for both, but sets the last line only for the first.
 func isLocalFunction(s *ast.LocalAssignStmt) bool {
 	return len(s.Names) == 1 && len(s.Exprs) == 1 && s.LastLine() != 0 && isFunction(s.Exprs[0])
 }
@@ -77,17 +76,17 @@ func isFunction(e ast.Expr) bool {
 	return ok
 }
 
-// fixLocal handles `local f = function() … f() … end`, where f is not the new local. The compiler
-// takes it for that, unless there is a second value.
+// fixLocal handles `local f = function() … f() … end`, where the inner f must not refer to the new local. The compiler
+// binds it to the new local unless there is a second value, so fixLocal adds one.
 func fixLocal(s *ast.LocalAssignStmt) {
 	if len(s.Names) == 1 && len(s.Exprs) == 1 && isFunction(s.Exprs[0]) {
 		s.Exprs = append(s.Exprs, at(&ast.NilExpr{}, s.Exprs[0]))
 	}
 }
 
-// fixFor gives a generic for three locals for its values. The compiler reads only as many values
-// as there are names, leaves what the registers had in place of the others, and writes over a
-// function that it finds by a call, as in `for row in open().rows()`.
+// fixFor evaluates the expressions of a generic for loop into three locals. The compiler reads only as many values as
+// there are loop variables and leaves stale registers for the rest. It also overwrites a function that is reached
+// through a call, as in `for row in open().rows()`.
 func fixFor(s *ast.GenericForStmt) ast.Stmt {
 	values := &ast.LocalAssignStmt{Exprs: s.Exprs}
 	s.Exprs = nil
@@ -99,45 +98,44 @@ func fixFor(s *ast.GenericForStmt) ast.Stmt {
 	return at(&ast.DoBlockStmt{Stmts: []ast.Stmt{at(values, s), withEnd(s)}}, s)
 }
 
-// Loops have two problems in the library's compiler.
+// The gopher-lua compiler has two bugs that affect loops.
 //
-// It replaces a jump that leads to a jump by one that leads where that one does. Where the second
-// jump lies behind the first, it takes a distance for a label, and the function goes on anywhere.
-// What leads back is the end of a loop, and goto. So what these lead to begins with an instruction
-// that is no jump (fixBody, afterNoJump, fixLabels).
+// First, it optimizes a jump to a jump into a direct jump. If the second jump comes earlier in the code, the compiler
+// mistakes its offset for a label, and execution continues at an arbitrary place. Only loop ends and goto jump
+// backward, so their targets are made to start with an instruction that is not a jump (fixBody, afterNoJump,
+// fixLabels).
 //
-// A function that captures a local shares it with the block that declares it until control leaves
-// the block. Then CLOSE n gives every captured local from register n on a place of its own. The
-// compiler gets n wrong for jumps:
+// Second, a closure shares a captured local with the declaring block until control leaves that block. CLOSE n then
+// moves all captured locals from register n upward off the stack. The compiler gets n wrong for jumps:
 //
-//   - goto closes all locals of the function, unless it leaves a block of which one was captured.
-//     So each goto gets a block of its own with such a local (fixGoto).
-//   - A jump back closes nothing where the first capture stands behind the goto. So a block with a
-//     label that can be led back to begins with such a local (fixLabels).
-//   - break closes nothing where only a block within the loop has such locals. So it becomes a goto
-//     to the end of the loop (fixBreak, withEnd).
+//   - goto closes all locals of the function, unless it leaves a block that has a captured local.
+//     Each goto is therefore wrapped in its own block with such a local (fixGoto).
+//   - A backward jump closes nothing if the first capture comes after the goto. A block with a
+//     label that can be jumped back to therefore starts with a captured local (fixLabels).
+//   - break closes nothing if only a block nested in the loop has captured locals. It is therefore
+//     replaced by a goto to the end of the loop (fixBreak, withEnd).
 
-// noEffect is `do local _ = true end`.
+// noEffect returns `do local _ = true end`.
 func noEffect(of ast.Stmt) ast.Stmt {
 	return at(&ast.DoBlockStmt{Stmts: []ast.Stmt{local("_", of)}}, of)
 }
 
-// local is `local name = true`.
+// local returns `local name = true`.
 func local(name string, of ast.Stmt) ast.Stmt {
 	return at(&ast.LocalAssignStmt{Names: []string{name}, Exprs: []ast.Expr{at(&ast.TrueExpr{}, of)}}, of)
 }
 
 func fixBody(body *[]ast.Stmt, loop ast.Stmt) { *body = slices.Insert(*body, 0, noEffect(loop)) }
 
-// afterNoJump gives `0 == 0 and CONDITION`, whose code begins with the comparison.
+// afterNoJump returns `0 == 0 and CONDITION`, whose code starts with a comparison instead of a jump.
 func afterNoJump(condition ast.Expr, of ast.Stmt) ast.Expr {
 	zero := at(&ast.NumberExpr{Value: "0"}, of)
 	first := at(&ast.RelationalOpExpr{Operator: "==", Lhs: zero, Rhs: zero}, of)
 	return at(&ast.LogicalOpExpr{Operator: "and", Lhs: first, Rhs: condition}, of)
 }
 
-// fixLabels handles the labels of a block. Those at its end are not led back to, and a goto passes
-// locals only where nothing stands behind its label.
+// fixLabels applies the jump fixes to the labels of a block. It skips labels at the end of the block: they are never
+// the target of a backward jump, and a goto may skip local declarations only if no statement follows its label.
 func fixLabels(block *[]ast.Stmt) {
 	end, back := true, ast.Stmt(nil)
 	for i := len(*block) - 1; i >= 0; i-- {
@@ -148,45 +146,46 @@ func fixLabels(block *[]ast.Stmt) {
 		}
 		end = end && ok
 	}
-	if back != nil { // begin with `local c = true if false then c = function() return c end end`
+	if back != nil { // prepend `local c = true if false then c = function() return c end end`
 		skipped := at(&ast.IfStmt{Condition: at(&ast.FalseExpr{}, back), Then: []ast.Stmt{capture(back)}}, back)
 		*block = append([]ast.Stmt{local(captured, back), skipped}, *block...)
 	}
 }
 
-// captured is a local that no script can name.
+// captured is the name of a local that scripts cannot refer to.
 const captured = "(captured)"
 
-// capture is `c = function() return c end`. It never runs: that it stands there is enough.
+// capture returns `c = function() return c end`. The statement never runs; it only makes the compiler treat c as
+// captured.
 func capture(of ast.Stmt) ast.Stmt {
 	value := at(&ast.ReturnStmt{Exprs: []ast.Expr{variable(captured, of)}}, of)
 	function := at(&ast.FunctionExpr{ParList: &ast.ParList{}, Stmts: []ast.Stmt{value}}, of)
 	return at(&ast.AssignStmt{Lhs: []ast.Expr{variable(captured, of)}, Rhs: []ast.Expr{function}}, of)
 }
 
-// fixGoto gives `do local c = true goto x c = function() return c end end`.
+// fixGoto returns `do local c = true goto x c = function() return c end end`.
 func fixGoto(s *ast.GotoStmt) ast.Stmt {
 	return at(&ast.DoBlockStmt{Stmts: []ast.Stmt{local(captured, s), s, capture(s)}}, s)
 }
 
-// loopEnd is the label behind a loop.
+// loopEnd is the label after a loop.
 const loopEnd = "(end of the loop)"
 
 func fixBreak(s *ast.BreakStmt) ast.Stmt { return fixGoto(at(&ast.GotoStmt{Label: loopEnd}, s)) }
 
-// withEnd gives `do LOOP ::end:: end`.
+// withEnd returns `do LOOP ::end:: end`.
 func withEnd(loop ast.Stmt) ast.Stmt {
 	return at(&ast.DoBlockStmt{Stmts: []ast.Stmt{loop, at(&ast.LabelStmt{Name: loopEnd}, loop)}}, loop)
 }
 
-// The items of a constructor `{ a, b, k = v }` go into the table in blocks of 50, each by an
-// instruction SETLIST. The library's compiler gets three things wrong:
+// The items of a constructor `{ a, b, k = v }` are stored in blocks of 50, with one SETLIST instruction per block. The
+// gopher-lua compiler has three bugs here:
 //
-//	{ 1, 2, k = f() }      -- the result of f is the third item, too
+//	{ 1, 2, k = f() }      -- the result of f also becomes the third item
 //	{ 1, …, 50, k = v }    -- writes the 50 items again, some of which are gone
 //	{ 1, …, 50, f() }      -- the results of f replace the first items
 
-// fixLastField handles the first: it makes the call one of which one result is wanted.
+// fixLastField fixes the first bug by truncating the last field's value to one result.
 func fixLastField(e *ast.TableExpr) {
 	if len(e.Fields) == 0 || e.Fields[len(e.Fields)-1].Key == nil {
 		return
@@ -201,16 +200,16 @@ func fixLastField(e *ast.TableExpr) {
 
 const maxBlocks = 511
 
-// fixItems handles the others in the code. It leaves out a block that is written again, and gives
-// the results of f the number of the next block. Numbers above 511 come out as 0, so it gives the
-// line of a constructor that needs one.
+// fixItems fixes the other two bugs in the bytecode. It drops the repeated write of a block, and assigns the next block
+// number to the results of f. Block numbers above 511 are encoded as 0, so it returns the line of a constructor that
+// needs one, or 0 if there is none.
 func fixItems(p *lua.FunctionProto) (tooLong int) {
-	var blocks [256]int // that were written to the table in each register
+	var blocks [256]int // blocks written so far to the table in each register
 	for pc := 0; pc < len(p.Code); pc++ {
 		i := Decode(p.Code[pc])
 		switch i.Op {
 		case lua.OP_CLOSURE:
-			pc += int(p.FunctionPrototypes[i.Bx()].NumUpvalues) // what follows is no instruction
+			pc += int(p.FunctionPrototypes[i.Bx()].NumUpvalues) // skip the upvalue pseudo-instructions
 		case lua.OP_NEWTABLE:
 			blocks[i.A] = 0
 		case lua.OP_SETLIST:
@@ -234,16 +233,16 @@ func fixItems(p *lua.FunctionProto) (tooLong int) {
 	return 0
 }
 
-// Instruction is one of the library's, with its operands.
+// Instruction is a decoded gopher-lua instruction.
 type Instruction struct{ Op, A, B, C int }
 
-// Decode reads an instruction.
+// Decode splits an instruction into its opcode and operands.
 func Decode(code uint32) Instruction {
 	return Instruction{int(code >> 26), int(code>>18) & 0xff, int(code) & 0x1ff, int(code>>9) & 0x1ff}
 }
 
-// Code gives the instruction as the library has it.
+// Code returns the instruction in gopher-lua's encoding.
 func (i Instruction) Code() uint32 { return uint32(i.Op<<26 | i.A<<18 | i.C<<9 | i.B) }
 
-// Bx is the second operand of instructions without a third.
+// Bx returns the wide second operand of an instruction that has no third.
 func (i Instruction) Bx() int { return i.C<<9 | i.B }

@@ -8,20 +8,22 @@ import (
 	"github.com/yuin/gopher-lua/ast"
 )
 
-// A runtime error names what was wrong, as Lua 5.1 does: "attempt to call global 'fetch' (a nil
-// value)". The library's errors do not, and its debug information does not say which local a
-// register holds. So the names are taken from the source, while it is compiled:
+// Runtime errors name the offending variable, as in Lua 5.1: "attempt to call global 'fetch' (a nil value)". Errors
+// from gopher-lua do not, and its debug information does not map registers to locals, so the names are collected from
+// the source at compile time.
 //
-// The compiler gives each instruction the line of the expression that it belongs to, and copies
-// that line as it is. The checker puts a number in its place (mark), under which the names in that
-// expression are kept. Afterwards nameOperands gives the instructions their lines back, and keeps
-// the names of those that can fail in the list DbgLocals, which nobody else reads.
+// The compiler copies the line number of each expression, unchanged, to its instructions. The checker replaces that
+// line number with the index of a site, which holds the names in the expression (see mark). After compilation,
+// nameOperands restores the line numbers and stores the operand names of fallible instructions in DbgLocals, which is
+// otherwise unused.
 
-// name is how a script names a value.
+// name describes how a script refers to a value.
 type name struct {
 	kind string // global, local, upvalue, field, method, or empty
 	text string
-	of   string // the global that a field or method belongs to; of a global, the line further down that declares a local of this name; may be empty
+	// For a field or method, of is the global that it belongs to. For a global, it is the later line that declares a
+	// local with the same name. It may be empty.
+	of string
 }
 
 func (n name) String() string { return n.kind + "|" + n.of + "|" + n.text }
@@ -31,16 +33,16 @@ func readName(s string) name {
 	return name{kind: part[0], of: part[1], text: part[2]}
 }
 
-// site is an expression that can fail when it runs.
+// site is an expression that can fail at run time.
 type site struct {
 	line  int
 	names []name
 }
 
-// firstSite is the number of the first site. No line is as large.
+// firstSite is the number of the first site. It is larger than any line number.
 const firstSite = 1 << 30
 
-// mark keeps the names in an expression that can fail.
+// mark records the names in e if e can fail.
 func (c *checker) mark(e ast.Expr) {
 	switch e := e.(type) {
 	case *ast.AttrGetExpr:
@@ -61,7 +63,7 @@ func (c *checker) mark(e ast.Expr) {
 		c.addSite(e, c.nameOf(e.Expr))
 	case *ast.UnaryLenOpExpr:
 		c.addSite(e, c.nameOf(e.Expr))
-	case *ast.StringConcatOpExpr: // one instruction for a .. b .. c; its names are kept from the last to the first
+	case *ast.StringConcatOpExpr: // a .. b .. c is one instruction; names are stored right to left
 		rest := []name{c.nameOf(e.Rhs)}
 		if _, ok := e.Rhs.(*ast.StringConcatOpExpr); ok {
 			rest = c.sites[e.Rhs.Line()-firstSite].names
@@ -80,7 +82,7 @@ func (c *checker) nameOf(e ast.Expr) name {
 	case *ast.IdentExpr:
 		return name{kind: c.kindOf(e.Value), text: e.Value}
 	case *ast.AttrGetExpr:
-		v := name{kind: "field", text: "?"} // as Lua 5.1 has it for t[i]
+		v := name{kind: "field", text: "?"} // Lua 5.1 reports t[i] this way
 		if key, ok := e.Key.(*ast.StringExpr); ok {
 			v.text = key.Value
 		}
@@ -102,7 +104,7 @@ func (c *checker) kindOf(name string) string {
 	return "upvalue"
 }
 
-// noteLate finds the globals that are meant to be locals, which are declared too late.
+// noteLate marks globals that were meant to refer to a local that is declared further down.
 func (c *checker) noteLate() {
 	for _, s := range c.sites {
 		for i, n := range s.names {
@@ -113,7 +115,7 @@ func (c *checker) noteLate() {
 	}
 }
 
-// nameOperands gives the instructions of a function their lines and the names of their operands.
+// nameOperands restores the line numbers of a function's instructions and records the names of their operands.
 func nameOperands(p *lua.FunctionProto, sites []site) {
 	p.DbgLocals = nil
 	for pc, line := range p.DbgSourcePositions {
@@ -139,7 +141,7 @@ func nameOperands(p *lua.FunctionProto, sites []site) {
 	}
 }
 
-// operandName gives the name of one of an instruction's operands.
+// operandName returns the name of an instruction's operand, or the zero name if it has none.
 func operandName(p *lua.FunctionProto, pc, index int) name {
 	for _, n := range p.DbgLocals {
 		if n.StartPc == pc && n.EndPc == index {

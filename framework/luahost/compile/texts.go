@@ -20,29 +20,29 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// `embed "page.html"` gives the text of a file. There are two kinds:
+// `embed "page.html"` returns the contents of a file. There are two kinds of embedded files.
 //
-// A script's own texts lie in the folder that has its name: shop/page.html for shop.lua. They are a part of its source:
-// Join puts them behind the script, and the result is what a version holds. So a script and its pages are saved, rolled
-// back, copied and exported together, whatever else happens.
+// A script's own files are in the folder named after it: shop/page.html for shop.lua. They are part of its source: Join
+// appends them to the script, and a version stores the result. A script and its pages are therefore always saved,
+// rolled back, replicated and exported together.
 //
-// What lies below lib/ belongs to all scripts. Each such text is a module, whose name has a dot.
+// Files in lib/ are shared by all scripts. Each is a module whose name contains a dot.
 
-// File is a text that a script embeds from its own folder.
+// File is a text file that a script embeds from its own folder.
 type File struct {
-	Name    string `json:"name"` // its path below that folder
+	Name    string `json:"name"` // path relative to that folder
 	Size    int    `json:"size"`
-	Problem string `json:"problem,omitempty"` // why there is no text
+	Problem string `json:"problem,omitempty"` // why Text is missing
 	Text    []byte `json:"-"`
 }
 
-// MaxTexts is the most bytes that the texts have together that a script embeds from its own folder.
+// MaxTexts is the maximum total size in bytes of the files that a script embeds from its own folder.
 const MaxTexts = 1 << 20
 
-// mark begins the line before each text, which has its name, and the last line, which lists all.
+// mark starts the header line of each embedded file, and the trailer line that lists all files.
 const mark = "\n--embedded "
 
-// Join gives a source that consists of a script and its own texts.
+// Join combines a script and its own files into one source.
 func Join(script []byte, texts []File) []byte {
 	if _, list := cutTrailer(script); len(texts) == 0 && list == nil {
 		return script
@@ -52,13 +52,13 @@ func Join(script []byte, texts []File) []byte {
 		texts[i].Size = len(t.Text)
 		b = append(append(b, t.head()...), t.Text...)
 	}
-	list, _ := json.Marshal(append([]File{}, texts...)) // strings and numbers have no error
+	list, _ := json.Marshal(append([]File{}, texts...)) // cannot fail for strings and numbers
 	return append(append(b, mark...), list...)
 }
 
 func (f *File) head() string { return mark + f.Name + "\n" }
 
-// Split gives the script of a source, and its own texts.
+// Split is the inverse of Join: it returns the script and the embedded files of a source.
 func Split(source []byte) (script []byte, texts []File) {
 	rest, list := cutTrailer(source)
 	if list == nil || json.Unmarshal(list, &texts) != nil {
@@ -87,12 +87,12 @@ func cutTrailer(source []byte) (rest, list []byte) {
 	return source[:i], source[i+len(mark):]
 }
 
-// Embeds gives the files that a script embeds: names of its own texts, and paths of others, which begin with lib/.
+// Embeds returns the names of the script's own embedded files, and the paths of shared ones, which start with lib/.
 func Embeds(file string, script []byte) (own, shared []string) {
 	if !bytes.Contains(script, []byte("embed")) {
 		return nil, nil
 	}
-	defer func() { _ = recover() }() // Script says what is wrong with it
+	defer func() { _ = recover() }() // Script reports the error
 	stmts, err := parseScript(file, script)
 	if err != nil {
 		return nil, nil
@@ -109,13 +109,13 @@ func Embeds(file string, script []byte) (own, shared []string) {
 	return own, shared
 }
 
-// FolderOf gives the folder of a script's own texts.
+// FolderOf returns the folder that holds a script's own files.
 func FolderOf(file string) string { return strings.TrimSuffix(file, ".lua") }
 
-// NoFile says that a text is missing.
+// NoFile returns the error message for a missing file.
 func NoFile(path string) string { return "there is no file " + path + " in the scripts folder" }
 
-// CheckText says why a text cannot be embedded; empty if it can.
+// CheckText returns the reason why text cannot be embedded, or "" if it can.
 func CheckText(path string, text []byte) string {
 	if len(text) > MaxSource {
 		return fmt.Sprintf("%s is too large to embed: at most %d bytes are allowed", path, MaxSource)
@@ -126,14 +126,14 @@ func CheckText(path string, text []byte) string {
 	return ""
 }
 
-// embedCall is the name in a call of `embed`.
+// embedCall is the argument and line of a call to `embed`.
 type embedCall struct {
 	name *ast.StringExpr
 	line int
 }
 
-// resolve puts the names in place of those in the source by which `embed` finds the texts: a module may name other files
-// than the script by the same words.
+// resolve replaces each `embed` argument with the key under which the file is found at run time. The same argument can
+// refer to different files in a module and in the script.
 func (c *checker) resolve(file string) (line int, message string) {
 	for _, e := range c.embeds {
 		name, err := textName(file, e.name.Value)
@@ -150,7 +150,7 @@ func (c *checker) resolve(file string) (line int, message string) {
 	return 0, ""
 }
 
-// texts gives those that the script embeds from its own folder.
+// texts returns the contents of the files that the script embeds from its own folder, by name.
 func (c *checker) texts(file string, all []File) (map[string]lua.LValue, error) {
 	var own map[string]lua.LValue
 	for _, u := range c.own {
@@ -173,7 +173,8 @@ func (c *checker) texts(file string, all []File) (map[string]lua.LValue, error) 
 	return own, nil
 }
 
-// textName gives the path of a text that begins with lib/, or the name of one of the script's own.
+// textName validates an `embed` argument. It returns a path that starts with lib/, or the name of one of the script's
+// own files.
 func textName(file, name string) (string, error) {
 	shown := textutil.Clip(name, 64)
 	switch {
@@ -202,10 +203,10 @@ func textName(file, name string) (string, error) {
 	return name, nil
 }
 
-// IsText reports whether a module is a text that `embed` gives.
+// IsText reports whether a module is a text file for `embed`.
 func IsText(module string) bool { return strings.Contains(module, ".") }
 
-// ModulePath gives the path of a module below the scripts folder.
+// ModulePath returns the path of a module relative to the scripts folder.
 func ModulePath(name string) string {
 	if IsText(name) {
 		return "lib/" + name

@@ -9,22 +9,23 @@ import (
 	"github.com/dbbasic/station/framework/internal/textutil"
 )
 
-// closers has what ends a block or a bracket, by what begins it.
+// closers maps each token that opens a block or bracket to the token that closes it.
 var closers = map[string]string{"function": "end", "if": "end", "do": "end", "repeat": "until", "(": ")", "{": "}", "[": "]"}
 
-// opening is the beginning of a block or a bracket, with the column where its line begins.
+// opening is the start of a block or bracket, with the indentation of its line.
 type opening struct {
 	token        string
 	line, indent int
 	returned     bool // a `return` has ended the block
 }
 
-// unclosed finds what a script does not close before the place where the parser stopped, which may be its end: 0 if that is nothing.
+// unclosed finds a block or bracket that is still open where the parser stopped, which may be the end of the script. It
+// returns line 0 if there is none.
 //
-// If the `end` of an `if` is missing, that of the function around it closes the `if`, and only the function is left open. The
-// indentation tells them apart: within what is left open, the first block whose end stands further left than its beginning lacks its own.
+// If an `if` lacks its `end`, the `end` of the enclosing function closes it, and only the function appears to be open.
+// Indentation reveals the real culprit: the first block inside the open one whose end is indented less than its start.
 func unclosed(script []byte, stop ast.Position) (line int, message string) {
-	var open, taken []opening // taken ended with what belongs to another
+	var open, taken []opening // taken holds blocks that were closed by another block's token
 	var lexer parse.Lexer
 	scanner := parse.NewScanner(reader(script), "")
 	last, indent := 0, 0
@@ -44,7 +45,7 @@ func unclosed(script []byte, stop ast.Position) (line int, message string) {
 			return open[len(open)-1].unfit(token, indent)
 		}
 		switch token.Type {
-		case parse.TEnd, parse.TUntil, ')', '}', ']': // the parser has seen that each closes something
+		case parse.TEnd, parse.TUntil, ')', '}', ']': // the parser has verified that these close something
 			closed := open[len(open)-1]
 			open = open[:len(open)-1]
 			if isFirst && indent < closed.indent {
@@ -75,14 +76,14 @@ func (o opening) lacksEnd() (line int, message string) {
 	return o.line, fmt.Sprintf("this `%s` has no `%s`", o.token, closers[o.token])
 }
 
-// unfit says why a token does not fit that begins a line within what is open, 0 if it does not know.
+// unfit explains why token, the first on its line, is invalid inside o. It returns line 0 if it has no explanation.
 func (o opening) unfit(token ast.Token, indent int) (line int, message string) {
 	closer, isBracket, closes := closers[o.token], len(o.token) == 1, false
 	for _, c := range closers {
 		closes = closes || token.Str == c
 	}
 	switch {
-	case token.Str == closer: // something within lacks its rest
+	case token.Str == closer: // an inner construct is incomplete
 	case indent <= o.indent && (o.returned || isBracket || closes):
 		return o.lacksEnd()
 	case o.returned:
