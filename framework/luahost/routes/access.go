@@ -6,28 +6,28 @@ import (
 	"strings"
 )
 
-// Access is what a script's `object.access` says: by method or pattern, whether everybody may call what it names. What it
-// does not name is for operators.
+// Access is the parsed form of `object.access`. It maps a method or pattern to whether it is public. Anything that is
+// not listed is restricted to operators.
 type Access map[string]bool
 
 // Public is the Access of a script whose methods are all public.
 var Public = Access{"GET": true, "HEAD": true, "POST": true, "PUT": true, "PATCH": true, "DELETE": true, "OPTIONS": true}
 
-// Some reports whether everybody may call something.
+// Some reports whether anything is public.
 func (a Access) Some() bool { return slices.Contains(slices.Collect(maps.Values(a)), true) }
 
-// Allows reports whether everybody may call a route with a method.
+// Allows reports whether the route with the given pattern is public for method.
 func (a Access) Allows(method, pattern string) bool {
 	public, _ := a.entry(method, pattern)
 	return public
 }
 
-// entry gives the entry that counts for a route: its own, else that of the method. HEAD goes with GET.
+// entry returns the entry that applies to a route: the pattern's, or else the method's. HEAD falls back to GET.
 func (a Access) entry(method, pattern string) (public, named bool) {
 	if public, named = a[pattern]; named {
 		return public, true
 	}
-	if path, ok := strings.CutPrefix(pattern, "HEAD "); ok { // a route beside that of GET
+	if path, ok := strings.CutPrefix(pattern, "HEAD "); ok { // a HEAD route inherits from the GET route with the same path
 		if public, named = a["GET "+path]; named {
 			return public, true
 		}
@@ -38,14 +38,15 @@ func (a Access) entry(method, pattern string) (public, named bool) {
 	return public, named
 }
 
-// Allows reports whether those to whom a applies may use a method at a path: whether Methods has it.
+// Allows reports whether a permits method at a path, that is, whether Methods would list it.
 func (t *Table) Allows(method, at string, a Access) bool {
 	m := t.Match(method, at)
 	return m.Pattern != "" && a.Allows(method, m.Pattern) || slices.Contains(t.Methods(at, a), method)
 }
 
-// Methods gives the methods that answer a path for those to whom a applies, in the order of Allow. The station answers
-// OPTIONS where a script does not, so it goes with any other.
+// Methods returns the methods that are handled at a path and permitted by a, in the order of the Allow header. The
+// station handles OPTIONS if the script does not, so OPTIONS is listed whenever another method is, unless a restricts
+// it.
 func (t *Table) Methods(at string, a Access) (list []string) {
 	for _, method := range Methods {
 		m := t.Match(method, at)

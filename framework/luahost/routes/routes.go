@@ -1,5 +1,6 @@
-// Package routes says which of a script's handlers answers a request, by the patterns of http.ServeMux, and who may call
-// it. It knows no Lua: the kernel asks the same Table before it reads a request's body that the script's VM asks to answer it.
+// Package routes matches requests to a script's handlers, using http.ServeMux patterns, and decides who may call them.
+// It does not depend on Lua: the kernel consults a Table before reading a request body, and the VM uses the same Table
+// to choose the handler.
 package routes
 
 import (
@@ -15,26 +16,27 @@ import (
 	"github.com/dbbasic/station/framework/model"
 )
 
-// Methods are the HTTP methods that a script may answer, in the order of Allow.
+// Methods lists the HTTP methods that a script may handle, in the order of the Allow header.
 var Methods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
-// MaxPatterns is how many bytes the patterns of a script have together. ServeMux takes about a hundred for each of them,
-// which no VM counts.
+// MaxPatterns is the maximum total size of a script's patterns in bytes. ServeMux needs about 100 bytes of memory per
+// pattern byte, which is not charged to any VM.
 const MaxPatterns = 16 << 10
 
-// Table has the routes of one loaded script. Once the script has loaded it does not change, so goroutines may share it.
+// Table holds the routes of one script. It is immutable once the script has loaded, and then safe for concurrent use.
 type Table struct {
-	Patterns []string // in the order of the script, without those of functions
+	Patterns []string // in source order, excluding those of global method functions
 
-	size      int            // bytes of Patterns
-	functions []string       // methods that functions answer
+	size      int            // total bytes in Patterns
+	functions []string       // methods handled by global functions
 	mux       *http.ServeMux // nil for a script without routes
 }
 
-// Function gives the pattern of the global function that is named like a method.
+// Function returns the pattern of the global function named after method.
 func Function(method string) string { return method + " /{$}" }
 
-// AddFunction adds the pattern of such a function, which must come behind all of Add. Errors: as those of Add.
+// AddFunction adds the pattern of the global function named after method. It must be called after all calls to Add, and
+// returns the same errors.
 func (t *Table) AddFunction(method string) error {
 	t.functions = append(t.functions, method)
 	if t.mux == nil {
@@ -43,7 +45,7 @@ func (t *Table) AddFunction(method string) error {
 	return t.register(Function(method))
 }
 
-// Add adds a route. The error says what is wrong with the pattern, or that another one matches the same requests.
+// Add adds a route. It returns an error if the pattern is invalid or conflicts with another one.
 func (t *Table) Add(pattern string) error {
 	method, at, _ := strings.Cut(pattern, " ")
 	switch {
@@ -75,15 +77,16 @@ func (t *Table) Add(pattern string) error {
 }
 
 var (
-	otherWildcard = regexp.MustCompile(`/[:*]`) // as other routers have them
+	otherWildcard = regexp.MustCompile(`/[:*]`) // the wildcard syntax of other routers
 	wildcard      = regexp.MustCompile(`\{([^{}.$]+)(?:\.\.\.)?\}`)
 	malformed     = regexp.MustCompile(`^parsing ".*": (?:at offset \d+: )?`)
-	conflict      = regexp.MustCompile(`(?s)^pattern ".*" \(registered at .*\) conflicts with pattern (".*") \(registered at [^\n]*\):\n([^\n]*).*`)
+	conflict      = regexp.MustCompile(
+		`(?s)^pattern ".*" \(registered at .*\) conflicts with pattern (".*") \(registered at [^\n]*\):\n([^\n]*).*`)
 )
 
 func (t *Table) register(pattern string) (err error) {
 	defer func() {
-		if p := recover(); p != nil { // that is how ServeMux says that a pattern is wrong
+		if p := recover(); p != nil { // ServeMux panics on an invalid pattern
 			text := malformed.ReplaceAllString(fmt.Sprint(p), "")
 			err = errors.New(conflict.ReplaceAllString(text, "it conflicts with $1: $2"))
 		}
@@ -99,20 +102,20 @@ func (t *Table) register(pattern string) (err error) {
 	return nil
 }
 
-// Has reports whether a pattern is one of the script's, that of a function included.
+// Has reports whether the table contains pattern, including the patterns of global method functions.
 func (t *Table) Has(pattern string) bool {
 	method, path, _ := strings.Cut(pattern, " ")
 	return slices.Contains(t.Patterns, pattern) || path == "/{$}" && slices.Contains(t.functions, method)
 }
 
-// Match is what answers a request.
+// Match is the result of a route lookup.
 type Match struct {
-	Pattern string        // of the route; empty if none answers
-	Values  []model.Field // what the wildcards of the pattern stand for; UTF-8
-	Moved   string        // the path, escaped, that the client should ask for instead: without "..", or with a slash at its end
+	Pattern string        // pattern of the matching route; empty if there is none
+	Values  []model.Field // values of the pattern's wildcards, as valid UTF-8
+	Moved   string        // escaped path to redirect to, with ".." resolved or a trailing slash added
 }
 
-// Match finds the route for a path within the object, which is escaped. No route matches an ambiguous path; see isAmbiguous.
+// Match finds the route for at, an escaped path within the object. No route matches an ambiguous path; see isAmbiguous.
 func (t *Table) Match(method, at string) Match {
 	if !strings.HasPrefix(at, "/") || isAmbiguous(at) {
 		return Match{}
@@ -123,7 +126,7 @@ func (t *Table) Match(method, at string) Match {
 	} else if u, err := url.ParseRequestURI(m.Moved); err == nil {
 		r, found := &http.Request{Method: method, URL: u}, &finder{}
 		t.mux.ServeHTTP(found, r)
-		if m.Pattern, m.Values = r.Pattern, found.values; m.Pattern != "" && !found.answers { // the route has a slash at its end
+		if m.Pattern, m.Values = r.Pattern, found.values; m.Pattern != "" && !found.answers { // the route has a trailing slash
 			m.Moved += "/"
 		}
 	}
@@ -135,7 +138,7 @@ func (t *Table) Match(method, at string) Match {
 	return m
 }
 
-// function gives the pattern of the function that answers a path in a script without routes.
+// function returns the pattern of the global function that handles a path in a script without routes, or "".
 func (t *Table) function(method, at string) string {
 	switch {
 	case at != "/":
@@ -169,7 +172,7 @@ func isAmbiguous(escaped string) bool {
 
 func isSeparatorOrControl(r rune) bool { return r == '/' || r == '\\' || r < ' ' || r == 0x7f }
 
-// clean gives a path, which is escaped, without empty parts, "." and "..".
+// clean removes empty, "." and ".." segments from an escaped path. It keeps a trailing slash.
 func clean(at string) string {
 	to := path.Clean(at)
 	if strings.HasSuffix(at, "/") && to != "/" {
@@ -178,7 +181,7 @@ func clean(at string) string {
 	return to
 }
 
-// finder is the http.ResponseWriter of a look into a ServeMux.
+// finder is an http.ResponseWriter that records the result of a ServeMux lookup.
 type finder struct {
 	answers bool
 	values  []model.Field
