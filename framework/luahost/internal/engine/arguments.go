@@ -10,9 +10,10 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// The library's own functions read arguments by Go's rules, and L.CheckInt takes no text at all.
+// These helpers replace those of gopher-lua, which convert arguments by Go's rules. L.CheckInt accepts no strings at
+// all.
 
-// String gives argument n, a string or a number, as a text.
+// String returns argument n as a string. It raises an error unless the argument is a string or a number.
 func String(L *lua.LState, n int) string {
 	v := L.Get(n)
 	if !lua.LVCanConvToString(v) {
@@ -29,7 +30,7 @@ func OptString(L *lua.LState, n int, absent string) string {
 	return String(L, n)
 }
 
-// Number reads a value as arithmetic does, and charges for a text.
+// Number converts v to a number as Lua arithmetic does, and charges for parsing a string.
 func Number(L *lua.LState, v lua.LValue) (float64, bool) {
 	if s, ok := v.(lua.LString); ok {
 		Charge(L, len(s)/16)
@@ -37,7 +38,7 @@ func Number(L *lua.LState, v lua.LValue) (float64, bool) {
 	return luavalue.Number(v)
 }
 
-// Float gives argument n, a number or the text of one.
+// Float returns argument n as a number. It raises an error unless the argument is a number or a numeric string.
 func Float(L *lua.LState, n int) float64 {
 	f, ok := Number(L, L.Get(n))
 	if !ok {
@@ -68,13 +69,13 @@ func RejectNil(L *lua.LState, n int, expected string) {
 	L.ArgError(n, message)
 }
 
-// Int is Float without the fraction.
+// Int is like Float, but truncates the result.
 func Int(L *lua.LState, n int) int { return int(Float(L, n)) }
 
 // OptInt is Int with a default for nil.
 func OptInt(L *lua.LState, n, absent int) int { return int(OptFloat(L, n, float64(absent))) }
 
-// Return gives the results of a function.
+// Return pushes the results of a library function and returns their count.
 func Return(L *lua.LState, results ...lua.LValue) int {
 	for _, v := range results {
 		L.Push(v)
@@ -82,8 +83,8 @@ func Return(L *lua.LState, results ...lua.LValue) int {
 	return len(results)
 }
 
-// Nothing gives nil and why, as functions do that found nothing. An error about a nil names the reason, see
-// explain, unless the code takes it itself.
+// Nothing returns nil and the reason why to the script. Unless the script receives the second result, Nothing also
+// records the reason with Note.
 func Nothing(L *lua.LState, function, why string) int {
 	if inside(L).CurrentFrame.NRet < 2 {
 		Note(L, function+" gave nil: "+why)
@@ -91,10 +92,10 @@ func Nothing(L *lua.LState, function, why string) int {
 	return Return(L, lua.LNil, lua.LString(why))
 }
 
-// Note keeps what may be why the code finds a nil later in the call.
+// Note records a likely cause of a nil value. A later error about a nil in the same call includes it; see explain.
 func Note(L *lua.LState, text string) { Of(L).note = textutil.Clip(text, 512) }
 
-// Record makes a table with these fields, and charges for it.
+// Record creates a table with the given fields and charges for it.
 func Record(L *lua.LState, fields map[string]lua.LValue) *lua.LTable {
 	t, n := L.CreateTable(0, len(fields)), TableBytes
 	for name, v := range fields {
@@ -108,18 +109,18 @@ func Record(L *lua.LState, fields map[string]lua.LValue) *lua.LTable {
 	return t
 }
 
-// Array gives the items of a table's array, which may end in nils. It is not to be changed.
+// Array returns the array part of a table, which may end in nils. The caller must not modify it.
 func Array(t *lua.LTable) []lua.LValue { return insideTable(t).Array }
 
-// Len gives the length of a list, and charges for the nils behind it, which the library walks over.
+// Len returns the length of a list. It charges for trailing nils, which gopher-lua has to scan.
 func Len(L *lua.LState, t *lua.LTable) int {
 	n := t.Len()
 	Charge(L, (len(insideTable(t).Array)-n)/16)
 	return n
 }
 
-// Next gives the key behind one, and its value; LNil at the end. It charges for gaps, and for keys whose values
-// are gone, which the library keeps.
+// Next returns the key and value that follow key, or LNil at the end. It charges for holes and for deleted keys, which
+// gopher-lua retains.
 func Next(L *lua.LState, t *lua.LTable, key lua.LValue) (next, value lua.LValue) {
 	in := insideTable(t)
 	size, from, ok := len(in.Array), 0, key == lua.LNil
@@ -147,13 +148,13 @@ func Next(L *lua.LState, t *lua.LTable, key lua.LValue) (next, value lua.LValue)
 	return lua.LNil, lua.LNil
 }
 
-// Output is a text that a function makes piece by piece. Its memory is reserved before it grows.
+// Output builds a string incrementally. It reserves memory before it grows.
 type Output struct {
 	L   *lua.LState
 	buf []byte
 }
 
-// Write adds a text. It doubles the room as far as the limit allows.
+// Write appends s. When the buffer is full, its capacity doubles, up to the memory limit.
 func (o *Output) Write(s string) {
 	if need := len(o.buf) + len(s); need > cap(o.buf) {
 		room := max(need, min(max(2*cap(o.buf), 64), Of(o.L).limits.Memory))
@@ -163,11 +164,11 @@ func (o *Output) Write(s string) {
 	o.buf = append(o.buf, s...)
 }
 
-// Len gives the bytes that were written.
+// Len returns the number of bytes written.
 func (o *Output) Len() int { return len(o.buf) }
 
-// Value gives the text, to which nothing is written any more. It takes the buffer as it is, unless
-// more than half of that is empty.
+// Value returns the string. The caller must not call Write afterward, because the string shares the buffer unless more
+// than half of the buffer is unused.
 func (o *Output) Value() lua.LValue {
 	if len(o.buf) < cap(o.buf)/2 {
 		Reserve(o.L, len(o.buf))
@@ -176,7 +177,8 @@ func (o *Output) Value() lua.LValue {
 	return lua.LString(unsafe.String(unsafe.SliceData(o.buf), len(o.buf)))
 }
 
-// Escape gives what replace makes of a text, in which it puts at most more bytes beside each of the bytes in special.
+// Escape charges for replace(s) and returns it, or returns s if it contains none of the bytes in special. replace must
+// add at most more bytes for each such byte.
 func Escape(L *lua.LState, s string, replace func(string) string, special string, more int) string {
 	Charge(L, 1+len(s)/16)
 	n := 0

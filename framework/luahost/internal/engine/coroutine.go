@@ -9,9 +9,9 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Coroutines gives the library coroutine. The functions of gopher-lua would not bound the number of threads;
-// its wrap leaves the VM believing that a failed coroutine still runs; a yield across a library's function
-// corrupts both stacks; and a coroutine whose function is a library's loses its results, or panics.
+// Coroutines returns the coroutine library. It works around these problems in gopher-lua: the number of threads is
+// unlimited; wrap leaves a failed coroutine marked as running; a yield across a Go function corrupts both stacks; and a
+// coroutine whose body is a Go function loses its results or panics.
 func Coroutines() map[string]lua.LGFunction {
 	all := Original(lua.OpenCoroutine)
 	create, resume := all["create"], all["resume"]
@@ -28,8 +28,8 @@ func Coroutines() map[string]lua.LGFunction {
 	}
 }
 
-// coCreate makes a thread while the caller has no context, so that the library derives none from it,
-// and gives both the VM as their context afterwards.
+// coCreate creates a thread whose context is the VM. It removes the caller's context during creation so that gopher-lua
+// does not derive a child context from it.
 func coCreate(L *lua.LState, create lua.LGFunction) int {
 	if L.CheckFunction(1).IsG { // as in Lua 5.1
 		L.ArgError(1, "a coroutine runs a function written in Lua: wrap this one as function(...) return f(...) end")
@@ -47,7 +47,7 @@ func coCreate(L *lua.LState, create lua.LGFunction) int {
 	thread.SetContext(vm)
 	in := inside(thread)
 	run := in.MainLoop
-	in.MainLoop = func(L *lua.LState, frame unsafe.Pointer) { // the library sets Panic when it resumes a new thread
+	in.MainLoop = func(L *lua.LState, frame unsafe.Pointer) { // gopher-lua overwrites Panic on the first resume
 		in.MainLoop, L.Panic = run, raisePlain
 		run(L, frame)
 	}
@@ -55,7 +55,7 @@ func coCreate(L *lua.LState, create lua.LGFunction) int {
 	return 1
 }
 
-// coResume resumes the thread in argument 1 and gives the library's results.
+// coResume resumes the thread in argument 1 and returns the results of gopher-lua's resume.
 func coResume(L *lua.LState, resume lua.LGFunction) int {
 	vm, thread := Of(L), L.CheckThread(1)
 	if L.GetTop() > 250 {
@@ -77,7 +77,7 @@ func coResume(L *lua.LState, resume lua.LGFunction) int {
 		L.SetTop(1 + n)
 	}
 	stack := len(inside(thread).Reg.Array)
-	Reserve(L, 16*(len(inside(L).Reg.Array)-stackValues)) // which may have grown as far as another thread can
+	Reserve(L, 16*(len(inside(L).Reg.Array)-stackValues)) // the thread's stack may grow as large as this one
 	n := resume(L)
 	Reserve(L, 16*(len(inside(thread).Reg.Array)-stack))
 	if thread.Dead && vm.coroutines > 0 {
@@ -89,19 +89,19 @@ func coResume(L *lua.LState, resume lua.LGFunction) int {
 	return n
 }
 
-// wanted gives how many values the code takes of the yield at which a thread waits, as in
-// `local a, b = coroutine.yield()`. The library gives as many as there are, which leaves a and b
-// without a value, not even nil. False says that it takes all.
+// wanted returns the number of values that a suspended thread expects from its yield, such as 2 for
+// `local a, b = coroutine.yield()`. It returns false if the thread accepts any number. gopher-lua does not pad missing
+// values, which would leave a and b without a value, not even nil.
 func wanted(thread *lua.LState) (int, bool) {
 	f := inside(thread).CurrentFrame
-	if f == nil { // it has not begun
+	if f == nil { // not started yet
 		return 0, false
 	}
 	call := compile.Decode(f.Fn.Proto.Code[f.Pc-1])
-	return call.C - 1, call.Op == lua.OP_CALL && call.C > 0 // `return coroutine.yield()` is no OP_CALL
+	return call.C - 1, call.Op == lua.OP_CALL && call.C > 0 // `return coroutine.yield()` is not an OP_CALL
 }
 
-// coWrapped is the function that wrap gives: it resumes its thread and raises where that failed.
+// coWrapped implements the function that wrap returns. It resumes the thread and re-raises its errors.
 func coWrapped(L *lua.LState, resume lua.LGFunction) int {
 	L.Insert(L.Get(lua.UpvalueIndex(1)), 1)
 	n := coResume(L, resume)
@@ -112,8 +112,8 @@ func coWrapped(L *lua.LState, resume lua.LGFunction) int {
 	return 0
 }
 
-// coYield refuses to yield across a library's function, a metamethod or an iterator, which Lua 5.1
-// refuses too and gopher-lua does not notice.
+// coYield rejects a yield across a Go function, a metamethod or an iterator. Lua 5.1 does the same, but gopher-lua does
+// not detect it.
 func coYield(L *lua.LState) int {
 	for f := inside(L).CurrentFrame.Parent; f != nil; f = f.Parent {
 		if f.Fn.IsG {
@@ -123,5 +123,5 @@ func coYield(L *lua.LState) int {
 			L.RaiseError("attempt to yield across a metamethod or an iterator")
 		}
 	}
-	return -1 // which the library takes for a yield
+	return -1 // tells gopher-lua to yield
 }

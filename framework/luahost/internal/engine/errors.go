@@ -18,22 +18,21 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// MaxMessage is how many bytes an error's message has.
+// MaxMessage is the maximum size of an error message in bytes.
 const MaxMessage = 4 << 10
 
 const (
-	maxTraceback = 8 << 10 // bytes of its traceback
-	maxFrames    = 24      // lines of it
+	maxTraceback = 8 << 10 // bytes in a traceback
+	maxFrames    = 24      // lines in a traceback
 )
 
-// Raise raises an error of the code's own.
+// Raise raises v as the script's own error, so that it is never mistaken for an error of the VM.
 func Raise(L *lua.LState, v lua.LValue) {
 	Of(L).raised = v
 	L.Error(v, 0)
 }
 
-// failure turns what was recovered from a VM into the call's error. It runs while the frames of the
-// code still stand.
+// failure converts a recovered panic to the call's error. It must run while the script's frames are still on the stack.
 func (vm *VM) failure(r any) *errs.Error {
 	thread := vm.State.G.CurrentThread
 	api, ok := r.(*lua.ApiError)
@@ -45,7 +44,7 @@ func (vm *VM) failure(r any) *errs.Error {
 	}
 	e := &errs.Error{Kind: errs.Script, Message: describe(api.Object)}
 	e.Line, e.Traceback = traceback(thread)
-	if at := placed.FindStringSubmatch(e.Message); at != nil { // that of a caller, where error had a level
+	if at := placed.FindStringSubmatch(e.Message); at != nil { // a caller's line if error was given a level
 		e.Line, _ = strconv.Atoi(at[1])
 	}
 	return e
@@ -53,8 +52,8 @@ func (vm *VM) failure(r any) *errs.Error {
 
 var placed = regexp.MustCompile(`^[^:\s]+\.lua:(\d+): `)
 
-// disguised finds the errors that the library raises as texts, but of which a script has no say: exhausted
-// stacks, and Go panics that a coroutine turned into a text. Nil means that the error is the script's own.
+// disguised detects errors that gopher-lua raises as ordinary strings but that a script must not catch: stack
+// overflows, and Go panics that a coroutine converted to a string. It returns nil for the script's own errors.
 func (vm *VM) disguised(L *lua.LState, api *lua.ApiError) *errs.Error {
 	if vm.meter.err != nil {
 		return vm.meter.err
@@ -62,7 +61,7 @@ func (vm *VM) disguised(L *lua.LState, api *lua.ApiError) *errs.Error {
 	if api.Object == vm.raised { // error("stack overflow")
 		return nil
 	}
-	const tail = "runtime error: index out of range [-1]" // of a stack that overflows in a tail call
+	const tail = "runtime error: index out of range [-1]" // stack overflow in a tail call
 	text, _ := api.Object.(lua.LString)
 	s := string(text)
 	switch {
@@ -76,8 +75,7 @@ func (vm *VM) disguised(L *lua.LState, api *lua.ApiError) *errs.Error {
 	return nil
 }
 
-// describe gives the text of an error object: a string as it is, a table as JSON, anything else by
-// its type and value.
+// describe formats an error object: a string as is, a table as JSON, and anything else by its type and value.
 func describe(v lua.LValue) string {
 	switch v := v.(type) {
 	case lua.LString:
@@ -93,14 +91,14 @@ func describe(v lua.LValue) string {
 	return textutil.Clip("the script raised "+luavalue.Text(v), MaxMessage)
 }
 
-// line is the one that a function of Lua is at, or begins at.
+// line returns the current line of a Lua function, or its first line if it has not started.
 func (f *frameInside) line() int { return f.Fn.Proto.DbgSourcePositions[max(f.Pc-1, 0)] }
 
-// place is where a function of Lua is, as messages begin: "shop.lua:12: ".
+// place returns the position of a Lua function as a message prefix, such as "shop.lua:12: ".
 func (f *frameInside) place() string { return fmt.Sprintf("%s:%d: ", f.Fn.Proto.SourceName, f.line()) }
 
-// Place is that of the function at a level, as Lua 5.1 counts: 0 is the library's function that runs, 1 its
-// caller, and one that ended in a tail call still counts. It is empty where that is no function of Lua.
+// Place returns the position of the function at a stack level, or "" if that is not a Lua function. As in Lua 5.1,
+// level 0 is the running Go function, level 1 is its caller, and frames replaced by tail calls still count.
 func Place(L *lua.LState, level int) string {
 	f := inside(L).CurrentFrame
 	for ; level > 0 && f != nil; f = f.Parent {
@@ -115,8 +113,7 @@ func Place(L *lua.LState, level int) string {
 	return f.place()
 }
 
-// traceback gives the line that a thread is at, 0 if none, and the functions that are active in it
-// and in the threads that resumed it.
+// traceback returns a thread's current line, or 0, and a stack trace of the thread and the threads that resumed it.
 func traceback(L *lua.LState) (line int, text string) {
 	var b strings.Builder
 	b.WriteString("stack traceback:")
@@ -127,7 +124,7 @@ func traceback(L *lua.LState) (line int, text string) {
 			if !f.Fn.IsG {
 				at, line = f.place(), cmp.Or(line, f.line())
 			}
-			if at += "in " + f.name(); at != last { // a recursion is shown once
+			if at += "in " + f.name(); at != last { // collapse recursive calls
 				b.WriteString("\n\t" + at)
 				lines++
 			}
@@ -137,7 +134,7 @@ func traceback(L *lua.LState) (line int, text string) {
 	return line, textutil.Clip(b.String(), maxTraceback)
 }
 
-// name is how the caller of a function calls it.
+// name describes the function of a frame by the name that its caller used.
 func (f *frameInside) name() string {
 	switch caller := f.Parent; {
 	case caller == nil && !f.Fn.IsG && f.Fn.Proto.LineDefined == 0:
@@ -154,25 +151,25 @@ func (f *frameInside) name() string {
 	return "a function"
 }
 
-// Protected calls the function that lies below its arguments on the stack, as L.PCall does, and gives
-// the error object of one that failed. Where the error ends the call it is raised again instead.
+// Protected calls the function below its arguments on the stack, like L.PCall, and returns the error object if it
+// fails. It re-raises errors that must end the call.
 //
-// L.PCall alone computes wrong results. When an error is raised, the library closes the upvalues of
-// every active function, also of those that go on once the error is caught. From then on such a
-// function and its closures each have a variable of their own, and
+// Plain L.PCall produces wrong results. On an error, gopher-lua closes the upvalues of every active function, including
+// those that continue after the error is caught. Such a function and its closures then have separate copies of each
+// variable:
 //
 //	local n = 0
 //	local function try() n = n + 1 error("x") end
 //	pcall(try) pcall(try)   -- n is 1
 //
-// It closes none while an error handler is set, so there is always one here, which closes exactly the
-// upvalues of the functions that end.
+// gopher-lua closes no upvalues while an error handler is set. Protected therefore always sets one, which closes only
+// the upvalues of the functions being unwound.
 func Protected(L *lua.LState, args int) (object lua.LValue, ok bool) {
 	vm, in := Of(L), inside(L)
 	handled, from := in.HasErrorFunc, vm.closeFrom
 	vm.closeFrom = in.Reg.Top - args - 1
 	err := L.PCall(args, lua.MultRet, vm.env.closer)
-	in.HasErrorFunc, vm.closeFrom = handled, from // an outer protected call still runs
+	in.HasErrorFunc, vm.closeFrom = handled, from // an outer protected call may still be running
 	if err == nil {
 		return nil, true
 	}
@@ -181,12 +178,12 @@ func Protected(L *lua.LState, args int) (object lua.LValue, ok bool) {
 			return object, false
 		}
 	}
-	api, _ := errors.AsType[*lua.ApiError](err) // there is no other
+	api, _ := errors.AsType[*lua.ApiError](err) // PCall returns no other error type
 	vm.catch(L, api)
 	return api.Object, false
 }
 
-// catch decides whether the code may keep an error. What ends the call is raised again.
+// catch re-raises an error that must end the call, and charges for one that the script may catch.
 func (vm *VM) catch(L *lua.LState, api *lua.ApiError) {
 	if e := vm.disguised(L, api); e != nil {
 		Abort(L, e)
@@ -197,8 +194,8 @@ func (vm *VM) catch(L *lua.LState, api *lua.ApiError) {
 	}
 }
 
-// closeUpvalues is the handler of Protected. It runs while the frames of the functions that failed
-// still stand, and gives the error object, explained.
+// closeUpvalues is the error handler of Protected. It runs while the failed frames are still on the stack, and returns
+// the error object as rewritten by explain.
 func closeUpvalues(L *lua.LState) int {
 	from, link := Of(L).closeFrom, &inside(L).Uvcache
 	for *link != nil && (*link).Index < from {
@@ -215,18 +212,18 @@ func closeUpvalues(L *lua.LState) int {
 	return 1
 }
 
-// raisePlain raises what lies on the stack; the library's own function would build a traceback.
+// raisePlain raises the value on top of the stack. Unlike gopher-lua's default, it builds no traceback.
 func raisePlain(L *lua.LState) {
 	panic(&lua.ApiError{Type: lua.ApiErrorRun, Object: explain(L, inside(L).CurrentFrame, L.Get(-1))})
 }
 
-// explain gives an error object in the words of Lua 5.1. f is the frame that raised it.
+// explain rewrites an error object in the wording of Lua 5.1. f is the frame that raised it.
 func explain(L *lua.LState, f *frameInside, object lua.LValue) lua.LValue {
 	text, ok := object.(lua.LString)
 	if !ok || f == nil {
 		return object
 	}
-	if f.Fn.IsG { // a library's function, which may run for an instruction of its caller, as __add does
+	if f.Fn.IsG { // a Go function such as __add may be running for an instruction of its caller
 		if f = f.Parent; f == nil || f.Fn.IsG || f.isCall() {
 			return object
 		}
@@ -247,11 +244,12 @@ func explain(L *lua.LState, f *frameInside, object lua.LValue) lua.LValue {
 	return lua.LString(place + message)
 }
 
-var lasting = regexp.MustCompile(`^attempt to (index|concatenate|perform arithmetic on) (upvalue|global) `) // which have their values since the load
+// lasting matches errors about upvalues and globals, whose values date from the load.
+var lasting = regexp.MustCompile(`^attempt to (index|concatenate|perform arithmetic on) (upvalue|global) `)
 
 var foundNil = regexp.MustCompile(`^attempt to .*\b(nil value\)?|with nil|compare nil with .*)$`)
 
-// isCall reports whether a function of Lua waits for one that it called by name.
+// isCall reports whether a Lua function is suspended in an explicit call, as opposed to a metamethod or an iterator.
 func (f *frameInside) isCall() bool {
 	op := compile.Decode(f.Fn.Proto.Code[f.Pc-1]).Op
 	return op == lua.OP_CALL || op == lua.OP_TAILCALL

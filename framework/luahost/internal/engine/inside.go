@@ -10,8 +10,8 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-// The library keeps private what Protected and the memory account must know. The types here have its fields in
-// its order. mirrors compares both when the program starts, so that a release which differs fails every test.
+// These types mirror the layout of gopher-lua structs, whose unexported fields Protected and memory accounting need.
+// mirrors verifies the layouts at startup, so an incompatible release fails every test.
 type (
 	threadInside struct {
 		G       *lua.Global
@@ -23,7 +23,7 @@ type (
 
 		Stop         int32
 		Reg          *registryInside
-		Stack        any // in the library an interface with methods: see word
+		Stack        any // a non-empty interface in gopher-lua; see word
 		Alloc        *byte
 		CurrentFrame *frameInside
 		Wrapped      bool
@@ -34,17 +34,17 @@ type (
 		CtxCancelFn  context.CancelFunc
 	}
 
-	// registryInside is a thread's stack of values.
+	// registryInside is a thread's value stack.
 	registryInside struct {
 		Array   []lua.LValue
 		Top     int
 		GrowBy  int
 		MaxSize int
 		Alloc   *byte
-		Handler any // the thread: see word
+		Handler any // the owning thread; see word
 	}
 
-	// stackInside is a thread's stack of functions.
+	// stackInside is a thread's call stack.
 	stackInside struct {
 		Array []frameInside
 		Sp    int
@@ -76,7 +76,7 @@ type (
 		Array     []lua.LValue
 		Dict      map[lua.LValue]lua.LValue
 		Strdict   map[string]lua.LValue
-		Keys      []lua.LValue // every key that ever had a value, but for those of Array
+		Keys      []lua.LValue // every key that ever had a value, except those in Array
 		K2i       map[lua.LValue]int
 	}
 )
@@ -85,19 +85,19 @@ func inside(L *lua.LState) *threadInside { return (*threadInside)(unsafe.Pointer
 
 func insideTable(t *lua.LTable) *tableInside { return (*tableInside)(unsafe.Pointer(t)) }
 
-// word gives the pointer that an interface holds, with or without methods. For a number or a text in an
-// LValue that is its box.
+// word returns the data pointer of an empty or non-empty interface. For a number or string in an LValue, it points to
+// the boxed value.
 func word[T any](i *T) unsafe.Pointer { return (*[2]unsafe.Pointer)(unsafe.Pointer(i))[1] }
 
 func (t *threadInside) frames() *stackInside { return (*stackInside)(word(&t.Stack)) }
 
-// thread gives the thread whose values the registry holds.
+// thread returns the thread that owns the registry.
 func (r *registryInside) thread() *lua.LState { return (*lua.LState)(word(&r.Handler)) }
 
-// register gives a local of the running function.
+// register returns register n of the running function.
 func (t *threadInside) register(n int) lua.LValue { return t.Reg.Array[t.CurrentFrame.LocalBase+n] }
 
-// operand gives a register or a constant.
+// operand returns the register or constant that operand n refers to.
 func (t *threadInside) operand(n int) lua.LValue {
 	if n&0x100 != 0 {
 		return t.CurrentFrame.Fn.Proto.Constants[n&0xff]
@@ -118,12 +118,13 @@ var _ = func() struct{} {
 	return struct{}{}
 }()
 
-// mirrors panics where a type of the library does not have our fields.
+// mirrors panics if the two struct types have different layouts.
 func mirrors(theirs, ours reflect.Type) {
 	differ := theirs.NumField() != ours.NumField()
 	for i := 0; !differ && i < ours.NumField(); i++ {
 		t, o := theirs.Field(i), ours.Field(i)
-		differ = !strings.EqualFold(t.Name, o.Name) || t.Offset != o.Offset || t.Type.Size() != o.Type.Size() || t.Type.Kind() != o.Type.Kind()
+		differ = !strings.EqualFold(t.Name, o.Name) || t.Offset != o.Offset ||
+			t.Type.Size() != o.Type.Size() || t.Type.Kind() != o.Type.Kind()
 	}
 	if differ {
 		panic(fmt.Sprintf("engine: gopher-lua has changed: %s", theirs))

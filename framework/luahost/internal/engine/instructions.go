@@ -12,18 +12,18 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// jumpTable has how the library runs each instruction, by opcode; the result is 1 where the main loop ends. The frame is
-// the one that the loop began in. The instructions that can make much at once are charged before they run, by functions
-// in front of the library's: all others cost what they did.
+// jumpTable is gopher-lua's table of instruction handlers, indexed by opcode. A handler returns 1 to end the main loop;
+// frame is the frame in which that loop started. Instructions that can allocate a lot at once are wrapped with hooks
+// that charge in advance. All other instructions have no added overhead.
 //
 //go:linkname jumpTable github.com/yuin/gopher-lua.jumpTable
 var jumpTable [lua.OP_NOP + 1]func(L *lua.LState, code uint32, frame unsafe.Pointer) int
 
-// MaxItems is how many items a list has at most. The library keeps the values of smaller whole keys
-// in an array that is as long as the largest of them, and those of others in a map.
+// MaxItems is the maximum length of a list. gopher-lua stores positive integer keys up to this limit in an array as
+// long as the largest key, and all other keys in a map.
 const MaxItems = 1<<20 - 1
 
-// before are the functions in front. Each gives the instruction to run.
+// before maps opcodes to their hooks. Each hook returns the instruction to run.
 var before = map[int]func(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction{
 	lua.OP_NEWTABLE: newTable, lua.OP_SETLIST: setList, lua.OP_CLOSURE: closure, lua.OP_FORPREP: forLoop,
 	lua.OP_SETTABLE: setTable, lua.OP_SETTABLEKS: setTable, lua.OP_CONCAT: concat, lua.OP_TAILCALL: tailCall,
@@ -44,21 +44,21 @@ func init() {
 	}
 }
 
-// tailCall runs `return f()` of a library's function as a call whose results are returned by the next instruction,
-// which the compiler puts there. The library would take the caller's frame away first, and with it where
-// `return coroutine.yield()` goes on.
+// tailCall turns a tail call to a Go function into a regular call. The next instruction, which the compiler always
+// emits, returns the results. gopher-lua would pop the caller's frame first, leaving `return coroutine.yield()` nowhere
+// to resume.
 func tailCall(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	f, ok := t.register(i.A).(*lua.LFunction)
 	if !ok {
 		f, ok = L.GetMetaField(t.register(i.A), "__call").(*lua.LFunction)
 	}
 	if ok && f.IsG {
-		i.Op, i.C = lua.OP_CALL, 0 // with all results
+		i.Op, i.C = lua.OP_CALL, 0 // keep all results
 	}
 	return i
 }
 
-// concat charges for the text that `a .. b .. c` makes, and writes numbers as Lua 5.1 does.
+// concat charges for the string that `a .. b .. c` creates, and formats numbers as Lua 5.1 does.
 func concat(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	size, plain := 2*boxBytes, true
 	for n := i.B; n <= i.C; n++ {
@@ -71,13 +71,13 @@ func concat(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instr
 			plain = false
 		}
 	}
-	if !plain && i.C > i.B+1 { // from right to left, two at a time: a __concat gets a number as it is
+	if !plain && i.C > i.B+1 { // go pairwise from right to left, so that __concat receives numbers unconverted
 		for n := i.C - 1; n >= i.B; n-- {
 			jumpTable[i.Op](L, compile.Instruction{Op: i.Op, A: n, B: n, C: n + 1}.Code(), nil)
 		}
 		return compile.Instruction{Op: lua.OP_MOVE, A: i.A, B: i.B}
 	}
-	Reserve(L, size+boxBytes*(i.C-i.B)) // the library gathers the parts first
+	Reserve(L, size+boxBytes*(i.C-i.B)) // gopher-lua collects the parts first
 	for n := i.B; plain && n <= i.C; n++ {
 		if f, ok := t.register(n).(lua.LNumber); ok && !luavalue.IsWhole(float64(f)) {
 			t.Reg.Array[t.CurrentFrame.LocalBase+n] = lua.LString(luavalue.NumberText(float64(f)))
@@ -86,7 +86,7 @@ func concat(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instr
 	return i
 }
 
-// forLoop reads the bounds of `for i = a, b, c`, of which the library takes no texts.
+// forLoop converts string bounds in `for i = a, b, c` to numbers, which gopher-lua does not do.
 func forLoop(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	for n, name := range [...]string{"initial value", "limit", "step"} {
 		bound := &t.Reg.Array[t.CurrentFrame.LocalBase+i.A+n]
@@ -102,15 +102,15 @@ func forLoop(L *lua.LState, t *threadInside, i compile.Instruction) compile.Inst
 	return i
 }
 
-// newTable charges for a table and its first array. The library makes room for all keys of a constructor, also
-// for those that get no value; here for eight, so that a table is never larger than the keys it has had tell.
+// newTable charges for a table and its initial array. gopher-lua preallocates every key of a constructor, even those
+// set to nil. newTable caps that at eight, so that a table's size can be estimated from the keys it has held.
 func newTable(L *lua.LState, _ *threadInside, i compile.Instruction) compile.Instruction {
 	ReserveMemory(L, TableBytes+16*i.B)
 	i.C = min(i.C, 8)
 	return i
 }
 
-// setList charges for the items of a constructor, of `{...}` too.
+// setList charges for the items of a constructor, including `{...}`.
 func setList(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	n := i.B
 	if n == 0 {
@@ -130,13 +130,13 @@ func closure(L *lua.LState, t *threadInside, i compile.Instruction) compile.Inst
 	return i
 }
 
-// setTable finds the table in which an assignment ends, as the library does, and charges for the key.
+// setTable follows __newindex, as gopher-lua does, to the table that receives an assignment, and charges for the key.
 func setTable(L *lua.LState, t *threadInside, i compile.Instruction) compile.Instruction {
 	object, key := t.register(i.A), t.operand(i.B)
 	for range lua.MaxTableGetLoop {
 		table, ok := object.(*lua.LTable)
 		if !ok {
-			break // a function for __newindex, or an error
+			break // __newindex is a function, or the assignment fails
 		}
 		next := lua.LNil
 		if meta, ok := table.Metatable.(*lua.LTable); ok {
@@ -151,13 +151,13 @@ func setTable(L *lua.LState, t *threadInside, i compile.Instruction) compile.Ins
 	return i
 }
 
-// AddKey charges for what a key adds to a table. It also makes the table's map of texts, which the library
-// would begin with room for 32: so most tables take a fifth, and none is larger than the keys it has had tell.
+// AddKey charges for adding key to t. It also creates the table's string map, which gopher-lua would preallocate for 32
+// keys. This shrinks most tables to a fifth, and lets a table's size be estimated from the keys it has held.
 func AddKey(L *lua.LState, t *lua.LTable, key lua.LValue) {
 	in := insideTable(t)
 	switch k := key.(type) {
 	case lua.LNumber:
-		// The item behind a full list would go into the map, where # does not count it.
+		// An item appended to a full list would go into the map, where # does not count it.
 		f := float64(k)
 		if f > 0 && f == math.Trunc(f) && (f <= MaxItems || f == MaxItems+1 && len(in.Array) == MaxItems) {
 			if int(f) > len(in.Array) {
@@ -177,8 +177,8 @@ func AddKey(L *lua.LState, t *lua.LTable, key lua.LValue) {
 	ReserveMemory(L, n)
 }
 
-// Lengthen charges for an array that gets n items, with nils in the gap: the new one, which the old
-// one lives beside for a moment.
+// Lengthen charges for growing a table's array to n items, padded with nils. It charges for the whole new array, which
+// briefly coexists with the old one.
 func Lengthen(L *lua.LState, t *lua.LTable, n int) {
 	in, vm := insideTable(t), Of(L)
 	gap := n - len(in.Array)

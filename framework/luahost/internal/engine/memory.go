@@ -13,36 +13,36 @@ import (
 	"github.com/dbbasic/station/sdk/heap"
 )
 
-// What things take, growth included. Functions of libraries charge with these for what they make.
+// Estimated sizes in bytes, including room for growth. Library functions use them to charge for allocations.
 const (
 	TableBytes = 96
 	KeyBytes   = 160 // a new key of a table
 	ItemBytes  = 48  // an item of an array
 
-	boxBytes   = 16       // a string in an LValue: its header
-	stepBytes  = 24       // what an instruction makes at most, in the long run, beside what is charged where it is made
-	largeValue = 64 << 10 // from where on a string makes one instruction take so long that the clock is looked at more often
-	freshBytes = 57 << 10 // a VM that was never measured
+	boxBytes   = 16       // the header of a string in an LValue
+	stepBytes  = 24       // maximum amortized allocation per instruction, beyond explicit charges
+	largeValue = 64 << 10 // above this size, a string slows instructions enough to need more frequent clock checks
+	freshBytes = 57 << 10 // assumed size of a VM that was never measured
 )
 
-// memory is a VM's account. The library has no hook where it allocates, and only a walk over the
-// live values tells what a script holds. So the account keeps an upper bound of what was made since
-// the last walk, garbage included, and walks when that may have made a difference.
+// memory tracks a VM's memory use. gopher-lua has no allocation hook, so only a walk over the live values shows what a
+// script holds. memory keeps an upper bound on the bytes allocated since the last walk, including garbage, and the VM
+// is walked again when that bound becomes significant.
 type memory struct {
 	limit     int64
-	live      int64  // bytes of the values that the last walk found
-	grown     int64  // at most so much was made since
-	allocated uint64 // what the process had ever allocated at the last walk
-	counted   int64  // the call's instructions that grown has
-	work      int64  // the call's steps of functions, which make nothing that is not charged
-	budgeted  int64  // what the Budget has of it
+	live      int64  // bytes found by the last walk
+	grown     int64  // upper bound on the bytes allocated since then
+	allocated uint64 // cumulative allocation of the process at the last walk
+	counted   int64  // instructions of this call already included in grown
+	work      int64  // steps charged by library functions, which reserve their memory explicitly
+	budgeted  int64  // bytes charged to the Budget
 }
 
-// room is what may be made between two walks.
+// room returns the number of bytes that may be allocated between two walks.
 func (m *memory) room() int64 { return m.limit / 4 }
 
-// Reserve charges for n bytes that a function is about to make, and for the work. It leaves the
-// function where the call would hold more than its limit.
+// Reserve charges memory and steps for n bytes that a library function is about to allocate. It does not return if the
+// call would exceed a limit.
 func Reserve(L *lua.LState, n int) {
 	ReserveMemory(L, n)
 	Charge(L, n/64)
@@ -62,8 +62,8 @@ func (vm *VM) reserveMemory(n int) {
 	vm.hurry(n)
 }
 
-// hurry makes the checks as much more frequent as a value of n bytes is large: one instruction may
-// compare it, or read it as a number, from end to end.
+// hurry shortens the check interval in proportion to the size n of a large value. A single instruction may scan the
+// whole value to compare it or parse it as a number.
 func (vm *VM) hurry(n int) {
 	if m := &vm.meter; n > largeValue {
 		m.every = min(m.every, max(1, interval*largeValue/int64(n)))
@@ -71,7 +71,7 @@ func (vm *VM) hurry(n int) {
 	}
 }
 
-// noteSteps charges for what the instructions since the last time made.
+// noteSteps charges for the memory allocated by the instructions run since it was last called.
 func (vm *VM) noteSteps() {
 	instructions := vm.meter.steps - vm.mem.work - vm.mem.counted
 	vm.mem.counted += instructions
@@ -80,8 +80,8 @@ func (vm *VM) noteSteps() {
 	}
 }
 
-// settle finds out what became of what was made since the last walk; next bytes of it are not made
-// yet. Where the whole process has not allocated much, it was less than thought.
+// settle corrects the estimate of the bytes allocated since the last walk, of which next bytes are not allocated yet.
+// It skips the walk if the whole process has allocated little, which proves the estimate too high.
 func (vm *VM) settle(next int64) {
 	if vm.meter.err != nil {
 		return
@@ -93,7 +93,7 @@ func (vm *VM) settle(next int64) {
 	vm.walk(next)
 }
 
-// walk measures the VM and ends the call if that is over a limit, or would be with next bytes more.
+// walk measures the VM and stops the call if its size plus next bytes exceeds a limit.
 func (vm *VM) walk(next int64) {
 	vm.measure()
 	vm.mem.grown = next
@@ -106,12 +106,12 @@ func (vm *VM) walk(next int64) {
 
 func (vm *VM) measure() {
 	vm.mem.live, vm.mem.grown = vm.trace(vm.mem.limit), 0
-	vm.mem.allocated = allocated()                                                         // a trace allocates, too
+	vm.mem.allocated = allocated()                                                         // read last: trace allocates too
 	vm.meter.every = max(vm.meter.every, interval*largeValue/max(vm.mem.live, largeValue)) // large values may be gone
 }
 
-// settleCall measures, after a call, a VM that may have grown or shrunk by much, so that a warm VM is
-// known by what it keeps.
+// settleCall measures the VM after a call if its size may have changed a lot, so that an idle VM is charged for what it
+// retains.
 func (vm *VM) settleCall() {
 	if vm.spent {
 		return
@@ -119,12 +119,12 @@ func (vm *VM) settleCall() {
 	vm.mem.grown += (vm.meter.steps - vm.mem.work - vm.mem.counted) * stepBytes
 	if vm.mem.grew() {
 		vm.measure()
-		_ = vm.limits.Budget.charge(&vm.mem, true) // which refuses nothing
+		_ = vm.limits.Budget.charge(&vm.mem, true) // cannot fail for memory already in use
 	}
 }
 
-// Settle measures a script that is about to wait, if it may have grown by much: many may wait at once. It leaves the
-// function where the call holds more than it may.
+// Settle measures a VM that is about to wait, if it may have grown a lot, because many calls can wait at once. It does
+// not return if the call exceeds its memory limit.
 func Settle(L *lua.LState) {
 	vm := Of(L)
 	if vm.noteSteps(); vm.mem.grew() {
@@ -133,22 +133,21 @@ func Settle(L *lua.LState) {
 	vm.unwind(L)
 }
 
-// grew reports whether the VM may have grown or shrunk by much since the last walk.
+// grew reports whether the VM's size may have changed a lot since the last walk.
 func (m *memory) grew() bool { return m.grown >= max(256<<10, m.live/4) }
 
-// Size gives about how many bytes the VM takes, as of the last time that its memory may have changed
-// by more than a quarter.
+// Size returns the VM's approximate size in bytes. It is updated when the size may have changed by more than a quarter.
 func (vm *VM) Size() int { return int(max(freshBytes, vm.mem.live)) }
 
-// allocated gives how many bytes the process has ever allocated.
+// allocated returns the cumulative number of bytes that the process has allocated.
 func allocated() uint64 {
 	sample := [1]metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(sample[:])
 	return sample[0].Value.Uint64()
 }
 
-// Budget bounds the memory of all VMs of a station together: what each holds beyond model.SmallVM, as
-// last measured. A nil Budget bounds nothing.
+// Budget limits the total memory of a station's VMs. Each VM is charged its last measured size minus model.SmallVM. A
+// nil Budget is unlimited.
 type Budget struct {
 	limit  int64
 	onFull func() bool
@@ -156,8 +155,8 @@ type Budget struct {
 	close  context.CancelFunc
 }
 
-// NewBudget makes a Budget of limit bytes, one for a process, which gives memory back to the system
-// whenever it is quiet. Close ends that.
+// NewBudget returns a Budget of limit bytes. A process should have only one. Until Close is called, the Budget also
+// returns memory to the operating system whenever the process is idle.
 func NewBudget(limit int64) *Budget {
 	heap.Spare()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -165,22 +164,23 @@ func NewBudget(limit int64) *Budget {
 	return &Budget{limit: limit, close: cancel}
 }
 
-// OnFull has f called before a VM is refused memory. It closes another one that holds of the Budget
-// and runs no call, and says whether there was one. It runs in the middle of a call, on several
-// goroutines at once. OnFull itself comes before the first VM.
+// OnFull sets a function to call before a VM is refused memory. f should close an idle VM that is charged to the Budget
+// and report whether it found one. It is called in the middle of calls, possibly concurrently. OnFull must be called
+// before the first VM is created.
 func (b *Budget) OnFull(f func() bool) { b.onFull = f }
 
-// Limit gives the bytes that VMs may hold of it.
+// Limit returns the size of the Budget in bytes.
 func (b *Budget) Limit() int64 { return b.limit }
 
-// Close lets the process keep its memory. VMs may still use the account.
+// Close stops returning memory to the operating system. VMs may still use the Budget afterward.
 func (b *Budget) Close() { b.close() }
 
-// Used gives the bytes that VMs hold of it.
+// Used returns the number of bytes currently charged.
 func (b *Budget) Used() int64 { return b.used.Load() }
 
-// charge takes what a VM was measured to hold. Errors: errs.Busy (station_memory) where all VMs together would
-// hold more than the limit; not for what there is already: then the next call that needs more is refused.
+// charge updates the Budget with a VM's measured size. It returns errs.Busy (station_memory) if the total would exceed
+// the limit. If already is set, the memory is in use and charge always succeeds; the next call that needs more fails
+// instead.
 func (b *Budget) charge(m *memory, already bool) error {
 	if b == nil {
 		return nil

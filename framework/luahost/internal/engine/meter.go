@@ -13,25 +13,25 @@ import (
 )
 
 const (
-	interval   = 1024                  // steps that pass at most between two looks at the clock
-	yieldAfter = 10 * time.Millisecond // how long a call runs before it lets others go first
+	interval   = 1024                  // maximum number of steps between two clock checks
+	yieldAfter = 10 * time.Millisecond // how long a call runs before it yields to others
 )
 
-// meter bounds the steps and the time of a call. Once stopped it stays so until the next begin,
-// therefore nothing that the code catches can outlive it.
+// meter limits the steps and time of a call. Once stopped, it stays stopped until the next startCall, so a script
+// cannot continue by catching the error.
 type meter struct {
 	ctx      context.Context
 	steps    int64
 	limit    int64
 	due      int64 // the step of the next check
-	every    int64 // steps from one check to the next: interval, or less beside large values
+	every    int64 // steps between checks: interval, or fewer while large values exist
 	start    time.Time
 	deadline time.Time
-	maxTime  time.Duration // that a call may take
-	idle     time.Duration // of it, while others ran or the script waited
-	yield    func()        // nil for none
+	maxTime  time.Duration // time limit of a call
+	idle     time.Duration // time spent yielding or waiting
+	yield    func()        // may be nil
 	since    time.Time     // the call's start, or when yield last returned
-	err      *errs.Error   // why the call must end, nil while it may go on
+	err      *errs.Error   // why the call must end; nil while it may continue
 }
 
 func (m *meter) startCall(ctx context.Context, limits Limits, yield func(), deadlines []time.Time) {
@@ -46,8 +46,8 @@ func (m *meter) startCall(ctx context.Context, limits Limits, yield func(), dead
 	}
 }
 
-// Done makes the VM the context of its threads, which the library asks before each instruction. A
-// nil channel says "go on" and costs the least to look at.
+// Done implements context.Context. gopher-lua calls it before each instruction, so it also counts steps. It returns a
+// nil channel to continue, which is the cheapest to poll.
 func (vm *VM) Done() <-chan struct{} {
 	vm.meter.steps++
 	if vm.meter.steps < vm.meter.due {
@@ -62,7 +62,7 @@ func (vm *VM) Done() <-chan struct{} {
 
 var closed = func() chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// Err is the text that the library raises when Done has fired.
+// Err implements context.Context. gopher-lua raises its message once Done returns a closed channel.
 func (vm *VM) Err() error {
 	if vm.meter.err != nil {
 		return vm.meter.err
@@ -70,14 +70,14 @@ func (vm *VM) Err() error {
 	return nil
 }
 
-// Deadline says when the call must be over.
+// Deadline implements context.Context. It returns the call's deadline.
 func (vm *VM) Deadline() (time.Time, bool) { return vm.meter.deadline, true }
 
-// Value makes the VM a context; there are no values in it.
+// Value implements context.Context. It always returns nil.
 func (vm *VM) Value(any) any { return nil }
 
-// check looks at everything that can end a call and yields the processor, so that code that spins
-// does not starve the rest of the process. Where the call has run for long, it lets others go first.
+// check tests every condition that can end a call, and yields the CPU so that a spinning script cannot starve the
+// process. A long-running call also yields to other calls.
 func (vm *VM) check() {
 	m := &vm.meter
 	if m.err != nil {
@@ -106,7 +106,7 @@ func (vm *VM) check() {
 	}
 }
 
-// checkDeadline stops the call if its time is over or the kernel ended it.
+// checkDeadline stops the call if its deadline has passed or the kernel canceled it.
 func (vm *VM) checkDeadline(now time.Time) {
 	m := &vm.meter
 	allowed := m.deadline.Sub(m.start)
@@ -120,21 +120,23 @@ func (vm *VM) checkDeadline(now time.Time) {
 	}
 }
 
-// tooLong says where the time of a call went that is over.
+// tooLong returns a timeout message that explains where the call's time went.
 func (vm *VM) tooLong(now time.Time, allowed time.Duration) string {
 	m := &vm.meter
 	left, maxTime, idle := allowed.Round(time.Millisecond), m.maxTime.Round(time.Millisecond), m.idle.Round(time.Millisecond)
 	switch ran := now.Sub(m.start) - m.idle; {
-	case vm.Patient: // a load: it has less time than a call, and waiting costs it none
+	case vm.Patient: // a load has a shorter limit, and waiting does not count
 	case m.idle > ran:
 		return fmt.Sprintf("The script waited for %s of its %s.", idle, left)
 	case maxTime-left > ran:
-		return fmt.Sprintf("Only %s of the call's %s were left when its script began, since it had waited for others, and the script ran longer.", left, maxTime)
+		return fmt.Sprintf(
+			"Only %s of the call's %s were left when its script began, since it had waited for others, and the script ran longer.",
+			left, maxTime)
 	}
 	return fmt.Sprintf("The script ran longer than its %s.", left)
 }
 
-// cancelled says why the kernel ended a call.
+// cancelled returns the error for a call that the kernel canceled.
 func cancelled(ctx context.Context) *errs.Error {
 	cause := context.Cause(ctx)
 	if e, ok := errors.AsType[*errs.Error](cause); ok {
@@ -146,12 +148,12 @@ func cancelled(ctx context.Context) *errs.Error {
 	return errs.Wrap(errs.Unavailable, "luahost.Call", cause, "The station ended the call; nothing was changed.")
 }
 
-// stop ends the call with err, of which the code gets no say, at its next instruction. The first reason stands.
+// stop ends the call with err at its next instruction. The script cannot catch the error. The first error wins.
 func (vm *VM) stop(err error) {
 	if vm.meter.err != nil {
 		return
 	}
-	own := *errs.From(err) // others may have the same error, which gets no line and traceback of this call
+	own := *errs.From(err) // copy: err may be shared, and the line and traceback belong to this call
 	e := &own
 	vm.meter.err, vm.meter.due = e, 0
 	if e.Line == 0 {
@@ -159,34 +161,34 @@ func (vm *VM) stop(err error) {
 	}
 }
 
-// Resume lets a call go on that was stopped.
+// Resume lets a stopped call continue.
 func (vm *VM) Resume() {
 	m := &vm.meter
 	m.err, m.due = nil, min(m.steps+interval, m.limit+1)
 }
 
-// Abort ends the call at once.
+// Abort ends the call immediately with err. It does not return.
 func Abort(L *lua.LState, err error) {
 	vm := Of(L)
 	vm.stop(err)
 	vm.unwind(L)
 }
 
-// Check ends the call at once where err is an error.
+// Check calls Abort if err is not nil.
 func Check(L *lua.LState, err error) {
 	if err != nil {
 		Abort(L, err)
 	}
 }
 
-// unwind leaves the function if the call must end.
+// unwind raises a Lua error if the call has been stopped.
 func (vm *VM) unwind(L *lua.LState) {
 	if vm.meter.err != nil {
 		L.Error(lua.LString(vm.meter.err.Text()), 0)
 	}
 }
 
-// Charge counts n steps of a function's work, and leaves the function where that ends the call.
+// Charge counts n steps for the work of a library function. It does not return if the call must end.
 func Charge(L *lua.LState, n int) {
 	vm := Of(L)
 	vm.meter.steps += int64(n)
@@ -197,8 +199,8 @@ func Charge(L *lua.LState, n int) {
 	}
 }
 
-// Wait runs what may block without using the VM. It ends soon after ctx, which ends with the call's
-// deadline or when the kernel ends the call. Where the call is over afterwards, Wait leaves the function.
+// Wait runs work, which may block and must not use the VM. work must return soon after ctx is done, which happens at
+// the call's deadline or when the kernel cancels the call. Wait does not return if the call has ended in the meantime.
 func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, error) {
 	vm := Of(L)
 	ctx, cancel := context.WithDeadline(vm.meter.ctx, vm.meter.deadline)
@@ -212,8 +214,8 @@ func Wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, e
 	return v, err
 }
 
-// Pause is Wait for what takes none of the call's time. It ends after most, and at last, which is when the call must be over in
-// any case; zero for no such time.
+// Pause is like Wait, but the wait does not count toward the call's time limit. It waits for at most maxTime and never
+// beyond last, the call's hard deadline. A zero last means no such deadline.
 func Pause[T any](L *lua.LState, maxTime time.Duration, last time.Time, work func(ctx context.Context) (T, error)) (T, error) {
 	m, began := &Of(L).meter, time.Now()
 	earliest := func(t time.Time) time.Time {
@@ -227,7 +229,8 @@ func Pause[T any](L *lua.LState, maxTime time.Duration, last time.Time, work fun
 	return Wait(L, func(ctx context.Context) (T, error) {
 		defer func() {
 			waited := time.Since(began)
-			m.start, m.deadline, m.idle = m.start.Add(waited), earliest(deadline.Add(waited)), m.idle-waited // which Wait adds
+			// Subtract the wait from idle, because Wait adds it.
+			m.start, m.deadline, m.idle = m.start.Add(waited), earliest(deadline.Add(waited)), m.idle-waited
 		}()
 		return work(ctx)
 	})

@@ -7,26 +7,25 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// Library is what code finds in a global table, or, without a name, among the globals.
+// Library is a global table of functions and values. If Name is empty, its members are globals themselves.
 type Library struct {
 	Name      string
 	Functions map[string]lua.LGFunction
 	Values    map[string]lua.LValue
 }
 
-// Environment is what all VMs share: the functions and tables of the libraries. Nothing in it changes
-// after it was built, and functions find their VM through the thread that calls them, so VMs on any
-// goroutine use it together.
+// Environment holds the library functions and tables that all VMs share. It is immutable, and its functions find their
+// VM through the calling thread, so it is safe for concurrent use.
 type Environment struct {
-	globals map[string]lua.LValue // what fresh code finds in _G
+	globals map[string]lua.LValue // initial contents of _G
 	texts   *lua.LTable
 	sealed  *lua.LFunction // __newindex of _G after Seal
 	closer  *lua.LFunction // error handler of Protected
 	shared  map[*lua.LTable]bool
 }
 
-// NewEnvironment makes the libraries. The one called "string" is also that of `("x"):rep(3)`, and
-// arithmetic has the metamethods of texts.
+// NewEnvironment builds an Environment from libraries. The library named "string" also provides string methods, as in
+// `("x"):rep(3)`, and arithmetic provides the string metamethods.
 func NewEnvironment(arithmetic map[string]lua.LGFunction, libraries ...Library) *Environment {
 	e := &Environment{globals: map[string]lua.LValue{}, shared: map[*lua.LTable]bool{luavalue.ArrayMark: true}}
 	L := lua.NewState(lua.Options{SkipOpenLibs: true})
@@ -49,8 +48,8 @@ func NewEnvironment(arithmetic map[string]lua.LGFunction, libraries ...Library) 
 			t.ForEach(func(name, v lua.LValue) { e.globals[name.String()] = v })
 			continue
 		}
-		// An empty table in front, so that every write meets __newindex. rawset, table.insert and the
-		// like ask IsShared.
+		// Scripts see an empty proxy table, so that every write triggers __newindex. rawset, table.insert and the like
+		// call Writable.
 		front := L.CreateTable(0, 0)
 		front.Metatable = metatable(t, map[string]lua.LGFunction{"__newindex": readOnly})
 		e.shared[front] = true
@@ -63,7 +62,7 @@ func NewEnvironment(arithmetic map[string]lua.LGFunction, libraries ...Library) 
 	return e
 }
 
-// Original gives the functions of a library of gopher-lua.
+// Original returns the functions of a built-in gopher-lua library.
 func Original(open lua.LGFunction) map[string]lua.LGFunction {
 	L, all := lua.NewState(lua.Options{SkipOpenLibs: true}), map[string]lua.LGFunction{}
 	defer L.Close()
@@ -77,11 +76,11 @@ func Original(open lua.LGFunction) map[string]lua.LGFunction {
 	return all
 }
 
-// Shared has the tables of the libraries.
+// Shared returns the set of library tables that all VMs share.
 func (e *Environment) Shared() map[*lua.LTable]bool { return e.shared }
 
-// install gives a fresh VM its globals. Two tables stand for _G: the code sees an empty one, whose
-// metatable reads from the other and, until Seal, writes to it.
+// install sets up the globals of a new VM. The script sees _G as an empty proxy table, whose metatable reads from
+// vm.Globals and, until Seal, writes to it.
 func (e *Environment) install(vm *VM) {
 	L := vm.State
 	vm.Globals = L.CreateTable(0, 2*len(e.globals))
@@ -98,7 +97,7 @@ func (e *Environment) install(vm *VM) {
 	L.SetMetatable(lua.LString(""), e.texts)
 }
 
-// Seal has assignments to globals raise an error from now on.
+// Seal makes all later assignments to globals raise an error.
 func (vm *VM) Seal() {
 	vm.front.Metatable.(*lua.LTable).RawSetString("__newindex", vm.env.sealed)
 	vm.loadNote = vm.note
@@ -115,7 +114,7 @@ func readOnly(L *lua.LState) int {
 	return 0
 }
 
-// Writable gives argument 1 as a table that the code may change.
+// Writable returns argument 1 as a table. It raises an error if the table is read-only.
 func Writable(L *lua.LState) *lua.LTable {
 	t, vm := L.CheckTable(1), Of(L)
 	if t.Metatable != lua.LNil && (t == vm.front || vm.env.shared[t]) {

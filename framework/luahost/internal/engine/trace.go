@@ -13,22 +13,22 @@ const (
 	upvalueBytes  = 48
 	userdataBytes = 64
 	frameBytes    = int64(unsafe.Sizeof(frameInside{}))
-	threadBytes   = int64(unsafe.Sizeof(threadInside{})) + 512 // its registry, its block of numbers
-	shortText     = 32                                         // up to which length a text is counted wherever it stands
+	threadBytes   = int64(unsafe.Sizeof(threadInside{})) + 512 // plus its registry and its block of numbers
+	shortText     = 32                                         // strings up to this length are counted per reference
 )
 
-// tracing counts the bytes that a VM's values take: everything that can be reached from its roots,
-// each thing once. What all VMs share costs none of them anything.
+// tracing measures the values reachable from a VM's roots, counting each once. Values that all VMs share are not
+// counted.
 type tracing struct {
 	vm     *VM
 	bytes  int64
-	stop   int64 // count no further than this
+	stop   int64 // stop counting above this size
 	seen   map[uint64]struct{}
-	todo   []lua.LValue        // tables, functions and threads that were found and not yet walked
-	recent [256]unsafe.Pointer // boxes of short texts seen of late
+	todo   []lua.LValue        // tables, functions and threads not yet visited
+	recent [256]unsafe.Pointer // boxes of recently seen short strings
 }
 
-// trace gives the bytes that the VM's live values take, or something above stop where they are more.
+// trace returns the size of the VM's live values in bytes. It returns early once the size exceeds stop.
 func (vm *VM) trace(stop int64) int64 {
 	t := tracing{vm: vm, stop: stop, seen: map[uint64]struct{}{}}
 	t.value(vm.Globals)
@@ -57,23 +57,23 @@ func (t *tracing) first(key uint64) bool {
 	return len(t.seen) > n
 }
 
-// value counts what v takes beside the LValue itself.
+// value counts the memory that v refers to, excluding the LValue itself.
 func (t *tracing) value(v lua.LValue) {
 	at := uint64(uintptr(word(&v)))
-	if at == 0 { // no value, or a table that was never made
+	if at == 0 { // no value, or a nil table pointer
 		return
 	}
 	switch held := v.(type) {
 	case lua.LNumber:
-		// The library makes numbers in blocks of 32, 256 bytes, and one that is kept keeps its block.
-		// A block counts half, since numbers that others made share theirs with anything.
+		// gopher-lua allocates numbers in blocks of 32 (256 bytes), and one live number retains its whole block. Count
+		// half a block, because numbers allocated elsewhere share theirs with unrelated data.
 		if t.first(at>>8 | 1<<63) {
 			t.bytes += 128
 		}
 	case lua.LString:
 		t.text(word(&v), string(held))
 	case *lua.LFunction:
-		if (!held.IsG || len(held.Upvalues) > 0) && t.first(at) { // a library's functions have none
+		if (!held.IsG || len(held.Upvalues) > 0) && t.first(at) { // shared library functions have no upvalues
 			t.todo = append(t.todo, v)
 		}
 	case *lua.LTable, *lua.LState:
@@ -96,7 +96,7 @@ func (t *tracing) value(v lua.LValue) {
 func (t *tracing) text(box unsafe.Pointer, s string) {
 	n := boxBytes + int64(len(s)+15)&^15
 	if len(s) > shortText {
-		// The length as well: a long string may begin where a short one does.
+		// Include the length in the key: a long string may start at the same address as a shorter one.
 		if t.first(uint64(uintptr(unsafe.Pointer(unsafe.StringData(s))))<<16 ^ uint64(len(s)) | 1<<62) {
 			t.bytes += n
 		}
@@ -142,7 +142,7 @@ func (t *tracing) table(table *lua.LTable) {
 func (t *tracing) function(fn *lua.LFunction) {
 	t.bytes += functionBytes + int64(cap(fn.Upvalues))*8
 	for _, uv := range fn.Upvalues {
-		// One that is closed still holds on to the stack that it was part of, and to its neighbour there.
+		// A closed upvalue still references its former stack and the next upvalue on it.
 		for in := (*upvalueInside)(unsafe.Pointer(uv)); in != nil && t.first(uint64(uintptr(unsafe.Pointer(in)))); in = in.Next {
 			t.bytes += upvalueBytes
 			t.value(in.Value)
@@ -158,7 +158,7 @@ func (t *tracing) thread(L *lua.LState) {
 	frames := in.frames().Array
 	t.bytes += threadBytes + int64(len(frames))*frameBytes + int64(len(in.Reg.Array))*16
 	t.values(in.Reg.Array)
-	for i := range frames { // also those above the top, which nothing clears
+	for i := range frames { // include frames above the top, which are never cleared
 		if frames[i].Fn != nil {
 			t.value(frames[i].Fn)
 		}

@@ -1,9 +1,8 @@
-// Package engine runs Lua code that nobody trusts, under limits of steps, time and memory.
+// Package engine runs untrusted Lua code under step, time and memory limits.
 //
-// A VM is a state of gopher-lua. It counts steps as the context of its threads (meter.go), knows
-// what its values take (memory.go, trace.go), and ends whatever goes beyond a limit, so that the
-// code can neither catch nor outlive it. Libraries are functions in an Environment (sandbox.go),
-// which charge for their work with Charge and Reserve.
+// A VM wraps a gopher-lua state. It counts steps by acting as the context of its threads (meter.go) and measures the
+// size of its values (memory.go, trace.go). A call that exceeds a limit ends with an error that the script cannot
+// catch. Library functions belong to an Environment (sandbox.go) and account for their work with Charge and Reserve.
 package engine
 
 import (
@@ -18,52 +17,52 @@ import (
 
 // Limits bounds what one call may use.
 type Limits struct {
-	Steps      int64         // VM instructions, and the work of functions counted in them
+	Steps      int64         // VM instructions, plus the steps that library functions charge
 	Time       time.Duration // wall time
-	Memory     int           // bytes that the VM's values take, about
-	Coroutines int           // coroutines that a call began and did not finish
+	Memory     int           // approximate size of the VM's values in bytes
+	Coroutines int           // unfinished coroutines per call
 
-	Budget *Budget // of the memory of all VMs together; nil is no bound
+	Budget *Budget // shared memory limit of all VMs; nil means unlimited
 }
 
 const (
-	stackFrames = 200  // how many functions may be active in one thread
-	stackValues = 1024 // how many values its stack has room for at first
+	stackFrames = 200  // maximum call depth of a thread
+	stackValues = 1024 // initial capacity of a thread's value stack
 )
 
 // VM runs one call at a time, on one goroutine.
 type VM struct {
 	State   *lua.LState
-	Globals *lua.LTable // what the code defined; unreachable for it
-	Owner   any         // for the functions of the owner's libraries, see Of
+	Globals *lua.LTable // global variables; the script cannot reach this table directly
+	Owner   any         // data for the owner's library functions; see Of
 
-	// Kept are values that the owner holds beside the globals. They count, too.
+	// Kept holds values that the owner retains outside the globals. They count toward the memory limit.
 	Kept []lua.LValue
 
-	// Catch, where there is one, gives what a pcall catches where the call was ended by
-	// err, nil for nothing: then the call ends. In caller stands the pcall.
+	// Catch, if set, returns the value that a pcall in the function caller catches after err has stopped the call. If
+	// it returns nil, the call ends.
 	Catch func(L *lua.LState, caller *lua.FunctionProto, err *errs.Error) lua.LValue
 
-	// Patient says that the time in which others go first does not count.
+	// Patient excludes time spent yielding to other calls from the time limit.
 	Patient bool
 
-	// Random is where random numbers come from, nil for the process's source, until the call ends.
+	// Random overrides the process's source of random numbers until the call ends. It may be nil.
 	Random *rand.Rand
 
 	limits     Limits
 	env        *Environment
-	front      *lua.LTable // _G: always empty, in front of Globals
+	front      *lua.LTable // _G: an always empty proxy for Globals
 	meter      meter
 	mem        memory
-	coroutines int        // begun in the call and not finished
+	coroutines int        // unfinished coroutines of the current call
 	closeFrom  int        // register from which Protected closes upvalues
-	raised     lua.LValue // by the code itself, the last time
+	raised     lua.LValue // the last error that the script raised itself
 	note       string     // see Note
-	loadNote   string     // that of before Seal
+	loadNote   string     // value of note when Seal was called
 	spent      bool       // see Spent
 }
 
-// New makes a VM that finds the libraries of env, and may define globals until Seal.
+// New returns a VM with the libraries of env. Its code may define globals until Seal is called.
 func New(env *Environment, limits Limits) *VM {
 	vm := &VM{limits: limits, env: env}
 	vm.State = lua.NewState(lua.Options{
@@ -81,7 +80,7 @@ func New(env *Environment, limits Limits) *VM {
 	return vm
 }
 
-// Of gives the VM that a function runs in.
+// Of returns the VM that L belongs to.
 func Of(L *lua.LState) *VM { return L.Context().(*VM) }
 
 // StartCall starts a call that must end by the earliest of deadlines. The caller must call FinishCall afterwards.
@@ -98,10 +97,11 @@ func (vm *VM) FinishCall() {
 	vm.settleCall()
 }
 
-// Run runs a part of the call, and gives what it gives, or why it was left. Functions of libraries run within it.
+// Run runs part of the current call and returns its result, or the error that interrupted it. Library functions must be
+// called within Run.
 func Run[T any](vm *VM, part func(L *lua.LState) (T, error)) (v T, err error) {
 	if vm.checkDeadline(vm.meter.start); vm.meter.err != nil {
-		return v, vm.meter.err // before the code began
+		return v, vm.meter.err // part never started
 	}
 	defer func() {
 		if r := recover(); r != nil {
@@ -112,11 +112,11 @@ func Run[T any](vm *VM, part func(L *lua.LState) (T, error)) (v T, err error) {
 	return part(vm.State)
 }
 
-// Spent reports that a call failed after its code had begun. What that keeps in its locals may
-// then be half changed, so the VM is to run no other call.
+// Spent reports whether a call failed after its code had started. The script's locals may then be inconsistent, so the
+// VM must not run another call.
 func (vm *VM) Spent() bool { return vm.spent }
 
-// Spend makes the VM spent.
+// Spend marks the VM as spent.
 func (vm *VM) Spend() { vm.spent = true }
 
 // Close releases the VM. It may be called more than once.
