@@ -1,7 +1,7 @@
-// Package luavalue turns JSON into Lua values, and Lua values into canonical JSON.
+// Package luavalue converts JSON to Lua values, and Lua values to canonical JSON.
 //
-// encoding/json would need maps and slices in between, which takes three times as long as a
-// small call has. It still says whether a text is JSON, and tests hold both against each other.
+// encoding/json would need intermediate maps and slices, which takes three times the time budget of a small call. It is
+// still used for validation, and tests compare the two implementations.
 package luavalue
 
 import (
@@ -16,23 +16,23 @@ import (
 	lua "github.com/yuin/gopher-lua"
 )
 
-const maxDepth = 128 // levels of nesting, both ways
+const maxDepth = 128 // nesting limit for both encoding and decoding
 
-// MaxWhole is the number above which whole numbers lose digits.
+// MaxWhole is the magnitude above which integers lose precision as Lua numbers.
 const MaxWhole = 1 << 53
 
-// What decoded values take, about.
+// Approximate sizes of decoded values in bytes.
 const (
 	tableBytes = 140
 	keyBytes   = 160
 	itemBytes  = 48
 )
 
-// Decode reads a JSON text: null as Null, each array as one that IsArray knows, each number as
-// a float64. But a whole number above MaxWhole stays a text, since it is somebody's id. Of a
-// repeated key the last counts. The fields of an object go into the table into, where that is not nil.
+// Decode converts JSON to a Lua value: null becomes Null, arrays are marked for IsArray, and numbers become float64. An
+// integer above MaxWhole becomes a string, because it is probably an ID. If a key repeats, the last value wins. If into
+// is not nil, it receives the fields of a top-level object.
 //
-// take is told before the value grows by n bytes, and may panic.
+// Decode calls take before the value grows by n bytes. take may panic.
 func Decode(L *lua.LState, data []byte, into *lua.LTable, take func(n int)) (lua.LValue, error) {
 	d := decoder{L: L, data: data, take: take}
 	return d.document(into)
@@ -46,7 +46,7 @@ func DecodeUnique(L *lua.LState, data []byte, take func(n int)) (lua.LValue, err
 
 // document validates and decodes the whole text.
 func (d *decoder) document(into *lua.LTable) (lua.LValue, error) {
-	d.data = bytes.TrimPrefix(d.data, []byte("\ufeff")) // which .NET writes
+	d.data = bytes.TrimPrefix(d.data, []byte("\ufeff")) // .NET writes a byte order mark
 	if err := check(d.data); err != nil {
 		return lua.LNil, err
 	}
@@ -58,8 +58,8 @@ func (d *decoder) document(into *lua.LTable) (lua.LValue, error) {
 	return v, nil
 }
 
-// DecodeStored is Decode for what an Encoder wrote. It does not look first whether the text is JSON, which takes
-// a third of the time; most damage it notices all the same.
+// DecodeStored is like Decode for the output of an Encoder. It skips validation, which takes a third of the time, but
+// still detects most corruption.
 func DecodeStored(L *lua.LState, data []byte, take func(n int)) (v lua.LValue, err error) {
 	d := decoder{L: L, data: data, take: take}
 	defer func() {
@@ -70,7 +70,7 @@ func DecodeStored(L *lua.LState, data []byte, take func(n int)) (v lua.LValue, e
 	return d.value(nil), nil
 }
 
-// check says why a text is no JSON.
+// check returns an error if data is not valid JSON.
 func check(data []byte) error {
 	if json.Valid(data) && utf8.Valid(data) {
 		return nil
@@ -86,15 +86,15 @@ func check(data []byte) error {
 	return fmt.Errorf("malformed JSON at byte %d: %w", syntax.Offset, syntax)
 }
 
-// decoder reads a text that is known to be JSON. The lists and objects that it is in the middle of lie on the stack
-// of L, where whoever weighs the VM's values finds them.
+// decoder decodes JSON that is known to be valid. It keeps unfinished arrays and objects on the stack of L, so that
+// memory accounting finds them.
 type decoder struct {
 	L     *lua.LState
 	take  func(n int)
 	data  []byte
 	pos   int
 	depth int
-	err   error // the first; nothing is read after it
+	err   error // the first error, which stops decoding
 
 	unique bool // a repeated key is an error
 }
@@ -105,7 +105,7 @@ func (d *decoder) space() {
 	}
 }
 
-// value reads a value; an object goes into the table into, where that is not nil.
+// value decodes the next value. If it is an object and into is not nil, into receives its fields.
 func (d *decoder) value(into *lua.LTable) lua.LValue {
 	switch d.data[d.pos] {
 	case '{':
@@ -131,7 +131,7 @@ func (d *decoder) value(into *lua.LTable) lua.LValue {
 	return d.number()
 }
 
-// more steps over a bracket or comma, and reports whether an item follows.
+// more consumes a bracket or comma and reports whether an item follows.
 func (d *decoder) more() bool {
 	if d.err != nil {
 		return false
@@ -140,7 +140,7 @@ func (d *decoder) more() bool {
 	c := d.data[d.pos]
 	d.pos++
 	d.space()
-	if c == '[' || c == '{' { // which may be empty
+	if c == '[' || c == '{' { // the array or object may be empty
 		if next := d.data[d.pos]; next == ']' || next == '}' {
 			d.pos++
 			return false
@@ -149,7 +149,7 @@ func (d *decoder) more() bool {
 	return c != ']' && c != '}'
 }
 
-// enter begins a list or an object.
+// enter starts an array or an object.
 func (d *decoder) enter(t *lua.LTable) {
 	d.L.Push(t)
 	if d.depth++; d.depth > maxDepth && d.err == nil {
@@ -210,7 +210,7 @@ func (d *decoder) text() string {
 	d.take(d.pos - from + 16)
 	if escaped {
 		var s string
-		_ = json.Unmarshal(d.data[from:d.pos], &s) // was checked
+		_ = json.Unmarshal(d.data[from:d.pos], &s) // already validated
 		return s
 	}
 	return string(d.data[from+1 : d.pos-1])

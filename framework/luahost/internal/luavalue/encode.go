@@ -15,34 +15,34 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// Use says what the JSON of a value is for.
+// Use is the purpose of an encoding, which determines the values that are accepted.
 type Use int
 
-// What JSON is for.
+// Purposes of an encoding.
 const (
 	ForOthers  Use = iota // any JSON value
-	ForState              // whole numbers above MaxWhole are refused, which would lose digits
-	ForLog                // bytes that are no UTF-8 are replaced, and secrets are their names
+	ForState              // rejects numbers above MaxWhole, which would lose precision
+	ForLog                // replaces invalid UTF-8, and writes secrets as their names
 	forRequest            // see EncodeText
 )
 
-// Encoder writes Lua values as canonical JSON: keys sorted by their bytes, no spaces, numbers in
-// the shortest form that reads back the same, with an exponent where Decode would take digits
-// alone for an id. It keeps its buffers, so that a warm VM encodes without allocating.
+// Encoder encodes Lua values as canonical JSON: keys in byte order, no whitespace, and numbers in the shortest form
+// that round-trips. It uses an exponent where Decode would treat plain digits as an ID. It reuses its buffers, so a
+// warm VM encodes without allocating.
 type Encoder struct {
-	Libraries map[*lua.LTable]bool // read-only tables of the station, which are no values
+	Libraries map[*lua.LTable]bool // the station's read-only library tables, which are rejected as values
 
 	buf     []byte
 	limit   int
 	use     Use
-	fields  []field       // of the objects being written, outermost first
-	parents []*lua.LTable // the tables being written, to find cycles
+	fields  []field       // fields of the objects being encoded, outermost first
+	parents []*lua.LTable // tables being encoded, for cycle detection
 	secrets []secret
 }
 
-// secret is one that stands in the JSON.
+// secret is the position of a secret in the output.
 type secret struct {
-	at   int // the length of the JSON before it
+	at   int // byte offset
 	name string
 }
 
@@ -51,32 +51,32 @@ type field struct {
 	value lua.LValue
 }
 
-// Error says which value cannot be JSON. The path is built while the encoder returns, so that
-// the good case pays nothing for it.
+// Error describes a value that cannot be encoded. Its path is built while the encoder unwinds, so success pays nothing
+// for it.
 type Error struct {
 	path string
 	text string
-	Long bool // the value is not wrong, but longer than the limit
+	Long bool // the value is valid but exceeds the size limit
 }
 
-// At gives "root.items[3].x: text".
+// At formats the error as "root.items[3].x: text".
 func (e *Error) At(root string) string { return textutil.Clip(root+e.path, 200) + ": " + e.text }
 
 func refuse(format string, args ...any) *Error { return &Error{text: fmt.Sprintf(format, args...)} }
 
-// Encode gives the JSON of a value, of at most limit bytes. The bytes are good until the next Encode.
+// Encode returns v as JSON of at most limit bytes. The result is valid only until the next call to Encode.
 func (e *Encoder) Encode(v lua.LValue, limit int, use Use) ([]byte, *Error) {
 	e.buf, e.fields, e.parents = e.buf[:0], e.fields[:0], e.parents[:0]
 	e.limit, e.use = limit, use
 	if err := e.value(v); err != nil {
-		clear(e.fields[:cap(e.fields)]) // keep nothing of the script alive
+		clear(e.fields[:cap(e.fields)]) // do not retain the script's values
 		clear(e.parents[:cap(e.parents)])
 		return nil, err
 	}
 	return e.buf, nil
 }
 
-// EncodeText gives the JSON of a value that may have secrets, for a request that leaves the station.
+// EncodeText encodes a value that may contain secrets, for an outgoing request.
 func (e *Encoder) EncodeText(v lua.LValue, limit int) (t outgoing.Text, err *Error) {
 	e.secrets = e.secrets[:0]
 	b, err := e.Encode(v, limit, forRequest)
@@ -91,7 +91,7 @@ func (e *Encoder) EncodeText(v lua.LValue, limit int) (t outgoing.Text, err *Err
 	return append(t, outgoing.Piece{Bytes: string(b[from:])}), nil
 }
 
-// Trim gives back large buffers.
+// Trim releases large buffers.
 func (e *Encoder) Trim() {
 	if cap(e.buf)+32*cap(e.fields) > 64<<10 {
 		e.buf, e.fields = nil, nil
@@ -194,7 +194,7 @@ func (e *Encoder) content(t *lua.LTable) *Error {
 		return e.object(t, key, value)
 	case IsArray(t):
 		e.buf = append(e.buf, "[]"...)
-	case e.Libraries[t] && e.use != ForLog: // json:encode(v) has one, too
+	case e.Libraries[t] && e.use != ForLog: // json:encode(v) passes the library as its argument
 		return refuse("is a library of the station, and no value: call its functions with a dot, as json.encode(value)")
 	default:
 		e.buf = append(e.buf, "{}"...)
@@ -220,7 +220,7 @@ func (e *Encoder) array(t *lua.LTable, n int) *Error {
 	return nil
 }
 
-// object writes the fields of t, of which key and value are the first.
+// object encodes the fields of t. key and value are its first field.
 func (e *Encoder) object(t *lua.LTable, key, value lua.LValue) *Error {
 	if IsArray(t) {
 		return refuse("has the key %s but is marked as an array", KeyText(key))
@@ -262,7 +262,7 @@ func (e *Encoder) text(s string) *Error {
 	return err
 }
 
-// escape writes what stands between the quotes of a string.
+// escape writes the contents of a JSON string, without the quotes.
 func (e *Encoder) escape(s string) *Error {
 	if len(s) > e.limit-len(e.buf) {
 		return e.tooLong()
@@ -284,7 +284,7 @@ func (e *Encoder) escape(s string) *Error {
 	return nil
 }
 
-// InvalidUTF8 gives the index of the first byte that is not UTF-8, -1 if there is none.
+// InvalidUTF8 returns the index of the first invalid UTF-8 byte in s, or -1.
 func InvalidUTF8(s string) int {
 	if utf8.ValidString(s) {
 		return -1
@@ -313,7 +313,7 @@ func appendEscape(b []byte, c byte) []byte {
 
 var identifier = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
-// Member gives ".name", or ["any name"] for a key that is no identifier.
+// Member returns ".name", or ["any name"] if key is not an identifier.
 func Member(key string) string {
 	if identifier.MatchString(key) {
 		return "." + key
@@ -321,7 +321,7 @@ func Member(key string) string {
 	return "[" + strconv.Quote(textutil.Clip(key, 40)) + "]"
 }
 
-// KeyText gives the key of a table for a message.
+// KeyText formats a table key for an error message.
 func KeyText(k lua.LValue) string {
 	switch k := k.(type) {
 	case lua.LString:

@@ -12,26 +12,26 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// Null is json.null, the same in all VMs.
+// Null is json.null. All VMs share it.
 var Null = &lua.LUserData{Metatable: Protected(map[string]lua.LGFunction{"__tostring": func(L *lua.LState) int {
 	L.Push(lua.LString("null"))
 	return 1
 }})}
 
-// ArrayMark is the metatable that makes a table an array even when it is empty. Scripts never get hold of it.
+// ArrayMark is the metatable that marks a table as an array, even when it is empty. Scripts cannot access it.
 var ArrayMark = Protected(nil)
 
 // IsArray reports whether a table is marked as an array.
 func IsArray(t *lua.LTable) bool { return t.Metatable == ArrayMark }
 
-// NewArray makes an empty array with room for n items.
+// NewArray returns an empty array with capacity for n items.
 func NewArray(L *lua.LState, n int) *lua.LTable {
 	t := L.CreateTable(n, 0)
 	t.Metatable = ArrayMark
 	return t
 }
 
-// Protected makes a metatable that getmetatable hides and setmetatable keeps.
+// Protected returns a metatable that getmetatable does not reveal and setmetatable cannot replace.
 func Protected(events map[string]lua.LGFunction) *lua.LTable {
 	t := (&lua.LState{}).CreateTable(0, 4)
 	for event, fn := range events {
@@ -41,10 +41,10 @@ func Protected(events map[string]lua.LGFunction) *lua.LTable {
 	return t
 }
 
-// Lua turns numbers into texts and texts into numbers where a function or an operator wants the
-// other. The library does so by Go's rules, these functions by those of Lua 5.1.
+// Lua coerces between numbers and strings as functions and operators require. gopher-lua does so by Go's rules; the
+// functions below follow Lua 5.1.
 
-// Text is v.String(), with the text that Lua has for a number.
+// Text is like v.String, but formats numbers as Lua does.
 func Text(v lua.LValue) string {
 	if n, ok := v.(lua.LNumber); ok {
 		return NumberText(float64(n))
@@ -52,8 +52,7 @@ func Text(v lua.LValue) string {
 	return v.String()
 }
 
-// NumberText is the text of a number: all digits of a whole one, which Lua 5.1 shortens, and what
-// C's %.14g gives of others.
+// NumberText formats a number like C's %.14g, except that integers keep all their digits, unlike in Lua 5.1.
 func NumberText(f float64) string {
 	if IsWhole(f) {
 		return strconv.FormatInt(int64(f), 10)
@@ -61,10 +60,10 @@ func NumberText(f float64) string {
 	return FormatFloat(".14", 'g', f)
 }
 
-// IsWhole tells the numbers whose text is their digits.
+// IsWhole reports whether f is an integer whose magnitude is at most MaxWhole.
 func IsWhole(f float64) bool { return math.Abs(f) <= MaxWhole && f == math.Trunc(f) }
 
-// FormatFloat is C's: %g has six digits unless told, infinities have no capitals.
+// FormatFloat formats f like C's printf: %g defaults to six digits, and infinities are lowercase.
 func FormatFloat(flags string, verb byte, f float64) string {
 	if math.IsInf(f, 0) || math.IsNaN(f) {
 		text := strings.TrimPrefix(strings.ToLower(fmt.Sprint(f)), "+")
@@ -77,7 +76,7 @@ func FormatFloat(flags string, verb byte, f float64) string {
 	return fmt.Sprintf("%"+flags+string(verb), f)
 }
 
-// Number reads a value as arithmetic does.
+// Number converts v to a number as Lua arithmetic does.
 func Number(v lua.LValue) (float64, bool) {
 	switch v := v.(type) {
 	case lua.LNumber:
@@ -88,7 +87,7 @@ func Number(v lua.LValue) (float64, bool) {
 	return 0, false
 }
 
-// ParseNumber reads a text as tonumber does.
+// ParseNumber parses s as tonumber does.
 func ParseNumber(s string, base int) (float64, bool) {
 	s = strings.Trim(s, " \t\n\v\f\r")
 	digits, negative := strings.CutPrefix(s, "-")
@@ -98,7 +97,7 @@ func ParseNumber(s string, base int) (float64, bool) {
 	if len(digits) > 2 && strings.EqualFold(digits[:2], "0x") && (base == 10 || base == 16) {
 		digits, base = digits[2:], 16
 	} else if base == 10 {
-		if strings.Trim(s, "0123456789+-.eE") != "" { // keeps out inf, nan, 0x1p4 and 1_000
+		if strings.Trim(s, "0123456789+-.eE") != "" { // rejects inf, nan, 0x1p4 and 1_000
 			return 0, false
 		}
 		f, err := strconv.ParseFloat(s, 64)
@@ -112,7 +111,7 @@ func ParseNumber(s string, base int) (float64, bool) {
 	return f, err == nil
 }
 
-// Secret gives the text of a value that stands for a secret, or that was joined from one. No script can read it.
+// Secret returns the text of v if v is a secret or a concatenation that contains one. Scripts cannot read that text.
 func Secret(v lua.LValue) (t outgoing.Text, ok bool) {
 	if u, is := v.(*lua.LUserData); is {
 		t, ok = u.Value.(outgoing.Text)
@@ -120,7 +119,7 @@ func Secret(v lua.LValue) (t outgoing.Text, ok bool) {
 	return t, ok
 }
 
-// TypeName is the type of a value for messages.
+// TypeName returns the type of v for use in error messages.
 func TypeName(v lua.LValue) string {
 	if v == Null {
 		return "null"
@@ -131,8 +130,8 @@ func TypeName(v lua.LValue) string {
 	return v.Type().String()
 }
 
-// Shown gives a wrong value for a message, which must tell "404" from 404: a number or boolean as
-// it is, a string with its type, others by their type.
+// Shown formats an invalid value for an error message, distinguishing "404" from 404. It shows numbers and booleans as
+// they are, strings with their type, and other values by type alone.
 func Shown(v lua.LValue) string {
 	switch v := v.(type) {
 	case lua.LNumber, lua.LBool:
