@@ -11,8 +11,9 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Payload builds the script's `request`: the query parameters as strings, the last value of a repeated
-// one, overlaid by a JSON object body or by the form fields, and by params, those of the path. Errors: errs.Invalid (bad_json).
+// Payload builds the script's `request` table. It starts with the query parameters as strings, using the last value of
+// a repeated one. Form fields or a JSON object body override them, and the path parameters in params override both.
+// Errors: errs.Invalid (bad_json).
 func (s *Session) Payload(L *lua.LState, params []model.Field) (*lua.LTable, error) {
 	c := &s.Request.Call
 	s.takeForRequest(L, fieldsBytes(c.Query)+fieldsBytes(c.Form))
@@ -70,7 +71,7 @@ func requestTooLarge() error {
 	return errs.New(errs.TooLarge, "", "The request holds too many values to fit in the script's memory. Send less data per request.")
 }
 
-// fieldsBytes gives about how much a table of the fields takes.
+// fieldsBytes estimates the size of a table that holds fields.
 func fieldsBytes(fields []model.Field) int {
 	n := 0
 	for _, f := range fields {
@@ -79,8 +80,8 @@ func fieldsBytes(fields []model.Field) int {
 	return n
 }
 
-// NewCall gives the script's `call`. The table is empty: its parts are made when they are read, since most scripts
-// read one or two. A `call` that a script kept from an earlier call has nothing in it.
+// NewCall returns the script's `call` table. Its fields are built on first access, because most scripts read only one
+// or two. A `call` that a script retained from an earlier call appears empty.
 func (s *Session) NewCall(L *lua.LState) *lua.LTable {
 	s.call = L.CreateTable(0, 0)
 	s.call.Metatable = callMeta
@@ -104,7 +105,7 @@ var callMeta = luavalue.Protected(map[string]lua.LGFunction{
 		}
 		return 0
 	},
-	"__newindex": func(L *lua.LState) int { // a script may keep something in it
+	"__newindex": func(L *lua.LState) int { // scripts may store their own fields
 		t, key := L.CheckTable(1), L.Get(2)
 		if key == lua.LString("cookies") {
 			L.RaiseError("call.cookies: assign each cookie by its name, as in call.cookies.theme = \"dark\"")
@@ -115,7 +116,7 @@ var callMeta = luavalue.Protected(map[string]lua.LGFunction{
 	},
 })
 
-// part gives a field of `call`.
+// part returns a field of `call`, building it if necessary.
 func (s *Session) part(L *lua.LState, name string) lua.LValue {
 	if part := s.parts[name]; part != nil {
 		return part
@@ -125,7 +126,7 @@ func (s *Session) part(L *lua.LState, name string) lua.LValue {
 		return lua.LNil
 	}
 	part := build(s, L)
-	if part.Type() == lua.LTTable || name == "body" { // others are as quickly made anew
+	if part.Type() == lua.LTTable || name == "body" { // other values are cheap to rebuild
 		if s.parts == nil {
 			s.parts = map[string]lua.LValue{}
 		}
@@ -135,7 +136,7 @@ func (s *Session) part(L *lua.LState, name string) lua.LValue {
 	return part
 }
 
-// callParts are the fields of `call`.
+// callParts maps each field of `call` to the function that builds it.
 var callParts = map[string]func(s *Session, L *lua.LState) lua.LValue{
 	"method":     func(s *Session, _ *lua.LState) lua.LValue { return lua.LString(s.Request.Call.Method) },
 	"path":       func(s *Session, _ *lua.LState) lua.LValue { return lua.LString(s.Request.Call.Path) },
@@ -179,7 +180,7 @@ var callParts = map[string]func(s *Session, L *lua.LState) lua.LValue{
 		if len(c.Body) == 0 || !IsJSON(c.Type) {
 			return lua.LNil
 		}
-		v, _ := s.decodeBody(L, nil) // which Payload has read
+		v, _ := s.decodeBody(L, nil) // Payload has already validated the body
 		return v
 	},
 	"query":   func(s *Session, L *lua.LState) lua.LValue { return lists(L, s.Request.Call.Query) },
@@ -194,7 +195,7 @@ var callParts = map[string]func(s *Session, L *lua.LState) lua.LValue{
 	},
 	"host":   func(s *Session, _ *lua.LState) lua.LValue { return s.ofClient(lua.LString(s.Request.Call.Host)) },
 	"secure": func(s *Session, _ *lua.LState) lua.LValue { return s.ofClient(lua.LBool(s.Request.Call.Secure)) },
-	"uploads": func(s *Session, L *lua.LState) lua.LValue { // in the order of the form
+	"uploads": func(s *Session, L *lua.LState) lua.LValue { // in form order
 		t := luavalue.NewArray(L, len(s.Request.Call.Uploads))
 		for _, u := range s.Request.Call.Uploads {
 			t.Append(engine.Record(L, map[string]lua.LValue{
@@ -205,7 +206,7 @@ var callParts = map[string]func(s *Session, L *lua.LState) lua.LValue{
 	},
 }
 
-// ofClient gives what the station knows of the client that sent a request; nil where an object calls.
+// ofClient returns v, a property of the client, or nil if the caller is another object.
 func (s *Session) ofClient(v lua.LValue) lua.LValue {
 	if c := &s.Request.Call; !c.IP.IsValid() && c.Host == "" {
 		return lua.LNil
@@ -214,7 +215,7 @@ func (s *Session) ofClient(v lua.LValue) lua.LValue {
 }
 
 func init() {
-	callParts["files"] = func(s *Session, L *lua.LState) lua.LValue { // the last one of a repeated field
+	callParts["files"] = func(s *Session, L *lua.LState) lua.LValue { // the last upload wins if a field repeats
 		t, uploads := L.CreateTable(0, len(s.Request.Call.Uploads)), s.part(L, "uploads").(*lua.LTable)
 		for i, u := range s.Request.Call.Uploads {
 			t.RawSetString(u.Field, uploads.RawGetInt(i+1))
@@ -223,7 +224,7 @@ func init() {
 	}
 }
 
-// lists gives name → all values, in their order.
+// lists returns a table that maps each name to the list of its values, in order.
 func lists(L *lua.LState, fields []model.Field) *lua.LTable {
 	engine.ReserveMemory(L, fieldsBytes(fields)+len(fields)*(engine.TableBytes+2*engine.ItemBytes))
 	t := L.CreateTable(0, len(fields))
@@ -238,8 +239,8 @@ func lists(L *lua.LState, fields []model.Field) *lua.LTable {
 	return t
 }
 
-// headers gives canonical name → value; the values of a repeated header are joined with commas. Reading
-// ignores case.
+// headers returns a table of headers by canonical name, with case-insensitive lookup. Repeated headers are joined with
+// commas.
 func headers(L *lua.LState, fields []model.Field) lua.LValue {
 	engine.ReserveMemory(L, fieldsBytes(fields))
 	t := L.CreateTable(0, len(fields))
@@ -258,8 +259,8 @@ var headerMeta = luavalue.Protected(map[string]lua.LGFunction{"__index": func(L 
 	return engine.Return(L, L.CheckTable(1).RawGetString(textproto.CanonicalMIMEHeaderKey(engine.String(L, 2))))
 }})
 
-// uploadOf gives the upload that a table stands for, nil where it is none. Only the table itself counts:
-// what a script writes into it changes nothing.
+// uploadOf returns the upload that t represents, or nil. It compares tables by identity, so changes that the script
+// makes to t have no effect.
 func (s *Session) uploadOf(t *lua.LTable) *model.Uploaded {
 	if list, ok := s.parts["uploads"].(*lua.LTable); ok {
 		for i := range s.Request.Call.Uploads {

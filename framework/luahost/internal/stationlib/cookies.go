@@ -20,21 +20,21 @@ import (
 )
 
 const (
-	cookieAge  = int(400 * 24 * time.Hour / time.Second) // no browser keeps one longer
+	cookieAge  = int(400 * 24 * time.Hour / time.Second) // the maximum that browsers accept
 	cookieSize = 4096                                    // name and value; browsers drop longer ones
 )
 
-// ownPrefix begins the names of cookies that came by HTTPS. Browsers take one with it from the host itself alone, so that
-// no neighbour, as other.example.com is of shop.example.com, can plant it. Scripts do not see it.
+// ownPrefix is prepended to cookie names over HTTPS, and hidden from scripts. Browsers accept such a cookie only from
+// the host itself, so a sibling such as other.example.com cannot plant one for shop.example.com.
 const ownPrefix = "__Host-"
 
-// cookie is one that the script set.
+// cookie is a cookie that the script has set.
 type cookie struct {
 	value lua.LValue // nil if it is deleted
-	line  string     // of the header Set-Cookie
+	line  string     // value of the Set-Cookie header
 }
 
-// cookies gives `call.cookies`. The table itself stays empty, so that it sees each assignment.
+// cookies returns `call.cookies`. The table stays empty so that every assignment triggers __newindex.
 func cookies(_ *Session, L *lua.LState) lua.LValue {
 	t := L.CreateTable(0, 0)
 	t.Metatable = cookieMeta
@@ -46,7 +46,7 @@ var cookieMeta = luavalue.Protected(map[string]lua.LGFunction{"__index": readCoo
 func readCookie(L *lua.LState) int {
 	s := of(L)
 	name, ok := L.Get(2).(lua.LString)
-	if !ok || s.parts["cookies"] != L.Get(1) { // it is of an earlier call
+	if !ok || s.parts["cookies"] != L.Get(1) { // the table may belong to an earlier call
 		return 0
 	}
 	if c, set := s.baked[string(name)]; set {
@@ -71,7 +71,7 @@ func readCookie(L *lua.LState) int {
 // CookieRead reports whether the script read a cookie that the client sent with this call.
 func (s *Session) CookieRead() bool { return s.cookieRead }
 
-// cookieName gives the name that a browser has for a cookie.
+// cookieName returns the name under which the browser stores a cookie.
 func (s *Session) cookieName(name string) string {
 	if s.Request.Call.Secure {
 		return ownPrefix + name
@@ -79,7 +79,7 @@ func (s *Session) cookieName(name string) string {
 	return name
 }
 
-// unescapeCookie undoes url.PathEscape, and JavaScript's encodeURIComponent. What neither has written stays as it is.
+// unescapeCookie reverses url.PathEscape and JavaScript's encodeURIComponent. It returns other values unchanged.
 func unescapeCookie(value string) string {
 	if text, err := url.PathUnescape(value); err == nil && utf8.ValidString(text) {
 		return text
@@ -101,7 +101,14 @@ func setCookie(L *lua.LState) int {
 	case strings.HasPrefix(lower, "__host-"), strings.HasPrefix(lower, "__secure-"):
 		wrong("needs no prefix: the station adds it over HTTPS")
 	}
-	c := http.Cookie{Name: s.cookieName(name), Path: "/", HttpOnly: true, Secure: s.Request.Call.Secure, SameSite: http.SameSiteLaxMode, MaxAge: -1}
+	c := http.Cookie{
+		Name:     s.cookieName(name),
+		Path:     "/",
+		HttpOnly: true,
+		Secure:   s.Request.Call.Secure,
+		SameSite: http.SameSiteLaxMode,
+		MaxAge:   -1,
+	}
 	if value != lua.LNil {
 		c.MaxAge = cookieAge
 		if options, ok := value.(*lua.LTable); ok {
@@ -140,7 +147,7 @@ func setCookie(L *lua.LState) int {
 	return 0
 }
 
-// cookieOptions takes what a table says of a cookie beside its value.
+// cookieOptions applies the max_age and http_only options to c.
 func cookieOptions(L *lua.LState, c *http.Cookie, options *lua.LTable, wrong func(format string, args ...any)) {
 	onlyOptions(L, "call.cookies", options, "value", "max_age", "http_only")
 	switch age := options.RawGetString("max_age").(type) {
@@ -165,7 +172,7 @@ func cookieOptions(L *lua.LState, c *http.Cookie, options *lua.LTable, wrong fun
 	}
 }
 
-// SetCookies gives the headers for the cookies that the script set, in the order of their names.
+// SetCookies returns the Set-Cookie headers for the cookies that the script set, sorted by cookie name.
 func (s *Session) SetCookies() (fields []model.Field) {
 	if len(s.baked) == 0 {
 		return nil

@@ -5,7 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/hmac"
 	"crypto/rand"
-	"crypto/sha1" // senders of webhooks sign with it, and an HMAC does not need what SHA-1 has lost
+	"crypto/sha1" // webhook senders sign with it, and HMAC does not need collision resistance
 	"crypto/sha256"
 	"crypto/sha512"
 	"crypto/subtle"
@@ -40,17 +40,17 @@ func cryptoFunctions() functions {
 			sum := sha256.Sum256([]byte(cryptoText(L, 1)))
 			return engine.Return(L, lua.LString(hex.EncodeToString(sum[:])))
 		},
-		"hmac_sha256": func(L *lua.LState) int { // of key and message
+		"hmac_sha256": func(L *lua.LState) int { // hmac_sha256(key, message)
 			return engine.Return(L, lua.LString(hex.EncodeToString(authenticate(sha256.New, cryptoKey(L, 1), cryptoText(L, 2)))))
 		},
-		"constant_time_equal": func(L *lua.LState) int { // its time tells the lengths and nothing else
+		"constant_time_equal": func(L *lua.LState) int { // timing reveals only the lengths
 			a, b := []byte(cryptoKey(L, 1)), []byte(cryptoKey(L, 2))
 			return engine.Return(L, lua.LBool(subtle.ConstantTimeCompare(a, b) == 1))
 		},
 	}
 }
 
-// cryptoText gives argument n, and charges for the work on it.
+// cryptoText returns argument n as a string and charges for processing it.
 func cryptoText(L *lua.LState, n int) string {
 	s := engine.String(L, n)
 	engine.Charge(L, 16+len(s)/16)
@@ -80,8 +80,8 @@ var (
 	}
 )
 
-// cryptoHMAC is hmac{hash, key, message, as}. Key and message have no default: a secret that is not set
-// must not sign anything.
+// cryptoHMAC implements crypto.hmac{hash, key, message, as}. key and message have no defaults, so that an unset secret
+// cannot sign anything.
 func cryptoHMAC(L *lua.LState) int {
 	options, given := L.CheckTable(1), map[string]string{"hash": "sha256", "as": "hex"}
 	onlyOptions(L, "crypto.hmac", options, "hash", "key", "message", "as")
@@ -109,7 +109,8 @@ func cryptoHMAC(L *lua.LState) int {
 	return engine.Return(L, lua.LString(form(authenticate(h, key, message))))
 }
 
-// random gives a builtin of one optional number n: the text of n random bytes.
+// random returns a library function that generates n random bytes and encodes them with text. Its argument n is
+// optional.
 func random(text func([]byte) string) lua.LGFunction {
 	return func(L *lua.LState) int {
 		n := engine.OptFloat(L, 1, 32)
@@ -123,8 +124,8 @@ func random(text func([]byte) string) lua.LGFunction {
 	}
 }
 
-// cryptoBase64Decode is base64_decode(s): either alphabet, with or without padding; what is no base64 gives
-// nil and where it goes wrong.
+// cryptoBase64Decode implements crypto.base64_decode(s). It accepts either alphabet, with or without padding. For
+// invalid input it returns nil and a message with the position.
 func cryptoBase64Decode(L *lua.LState) int {
 	s := cryptoText(L, 1)
 	engine.Reserve(L, len(s))
@@ -147,8 +148,8 @@ func fromBase64(s string) ([]byte, error) {
 	return encoding.Strict().DecodeString(s)
 }
 
-// cryptoVerifyEd25519 is verify_ed25519(key, message, signature). A key that is none is a mistake of the script, a
-// signature that is none comes from a stranger.
+// cryptoVerifyEd25519 implements crypto.verify_ed25519(key, message, signature). A malformed key is a bug in the script
+// and raises an error. A malformed signature is untrusted input and returns false.
 func cryptoVerifyEd25519(L *lua.LState) int {
 	key, ok := written(cryptoText(L, 1), ed25519.PublicKeySize)
 	if !ok {
@@ -160,46 +161,47 @@ func cryptoVerifyEd25519(L *lua.LState) int {
 	return engine.Return(L, lua.LBool(ok && ed25519.Verify(key, message, signature)))
 }
 
-// written gives n bytes that a text has as they are, in hex digits or in base64. Its length tells which.
+// written decodes n bytes from s, which holds them raw, in hex or in base64. The length of s determines the encoding.
 func written(s string, n int) (b []byte, ok bool) {
 	switch len(s) {
 	case n:
 		b = []byte(s)
 	case hex.EncodedLen(n):
-		b, _ = hex.DecodeString(s) // what is none is too short
+		b, _ = hex.DecodeString(s) // invalid input yields a short result
 	case base64.StdEncoding.EncodedLen(n), base64.RawStdEncoding.EncodedLen(n):
 		b, _ = fromBase64(s)
 	}
 	return b, len(b) == n
 }
 
-// cryptoUUID is uuid(), of version 7.
+// cryptoUUID implements crypto.uuid(), which returns a version 7 UUID.
 func cryptoUUID(L *lua.LState) int {
 	engine.Charge(L, 16)
 	return engine.Return(L, lua.LString(uuid.Must(uuid.NewV7()).String())) // random bytes never fail
 }
 
-// argon is a password's hash by argon2id, version 19, with what it was made with.
+// argon is an Argon2id (version 19) password hash and its parameters.
 type argon struct {
 	memory  uint32 // KiB
-	passes  uint32 // over the memory
+	passes  uint32 // passes over the memory
 	threads uint8
 	salt    []byte
 	sum     []byte
 }
 
-// What verify_password computes at most: whoever writes a hash chooses its parameters.
+// Limits for verify_password, which takes its parameters from the hash that it is given.
 const (
 	maxArgonMemory  = 64 << 10  // KiB
 	maxArgonWork    = 256 << 10 // KiB times passes
 	maxArgonThreads = 16
-	maxArgonBytes   = 64 // of salt and of sum
+	maxArgonBytes   = 64 // for each of salt and sum
 )
 
-// argonSteps is what one KiB of one pass counts: about the VM instructions that run in the same time.
+// argonSteps is the step cost per KiB and pass: roughly the number of VM instructions that take the same time.
 const argonSteps = 20
 
-// cryptoHashPassword is hash_password(password), as a PHC string. OWASP gives these parameters as the least.
+// cryptoHashPassword implements crypto.hash_password(password), which returns a PHC string. The parameters are OWASP's
+// recommended minimum.
 func cryptoHashPassword(L *lua.LState) int {
 	password := engine.String(L, 1)
 	a := memoize(L, question("hash_password", password), func() argon {
@@ -211,8 +213,8 @@ func cryptoHashPassword(L *lua.LState) int {
 	return engine.Return(L, lua.LString(a.String()))
 }
 
-// cryptoVerifyPassword is verify_password(password, hash): whether the hash is one of the password; nil and
-// why not for a hash that cannot be computed.
+// cryptoVerifyPassword implements crypto.verify_password(password, hash), which reports whether the password matches.
+// It returns nil and a message if the hash is malformed or exceeds the limits.
 func cryptoVerifyPassword(L *lua.LState) int {
 	password, text := engine.String(L, 1), engine.String(L, 2)
 	engine.Charge(L, 16)
@@ -224,13 +226,13 @@ func cryptoVerifyPassword(L *lua.LState) int {
 	return engine.Return(L, lua.LBool(subtle.ConstantTimeCompare(sum, a.sum) == 1))
 }
 
-// question names a hash of a password without keeping it.
+// question returns a memoization key for a password hash that does not retain the password.
 func question(what, password string) string {
 	return string(authenticate(sha256.New, what, password))
 }
 
-// compute gives the sum of a password, as long as a's. It waits for its turn, and not longer than the call
-// may take: a computation that the call's end overtakes goes on to its end, in its turn, for nobody.
+// compute hashes password to the length of a.sum. It waits for a hashing slot until the call's deadline. If the call
+// ends during the computation, the computation keeps its slot until it finishes, and the result is discarded.
 func (a argon) compute(L *lua.LState, password string) []byte {
 	engine.Charge(L, len(password)/16+argonSteps*int(a.memory)*int(a.passes))
 	var client netip.Addr
@@ -253,7 +255,7 @@ func (a argon) compute(L *lua.LState, password string) []byte {
 			return nil, ctx.Err()
 		}
 	})
-	if err != nil { // the call still has time
+	if err != nil { // not a timeout, which wait handles itself
 		engine.Abort(L, err)
 	}
 	return sum
@@ -263,15 +265,15 @@ func (a argon) parameters() string {
 	return fmt.Sprintf("m=%d,t=%d,p=%d", a.memory, a.passes, a.threads)
 }
 
-// String gives the PHC string.
+// String returns the hash as a PHC string.
 func (a argon) String() string {
 	text := base64.RawStdEncoding.EncodeToString
 	return fmt.Sprintf("$argon2id$v=%d$%s$%s$%s", argon2.Version, a.parameters(), text(a.salt), text(a.sum))
 }
 
-// parseArgon reads a PHC string whose hash may be computed, or says why not.
+// parseArgon parses a PHC string. It returns a reason if the string is malformed or its parameters exceed the limits.
 func parseArgon(s string) (a argon, why string) {
-	if part := strings.Split(s, "$"); len(s) <= 512 && len(part) == 6 { // what cannot be read makes another text than s
+	if part := strings.Split(s, "$"); len(s) <= 512 && len(part) == 6 { // parse errors fail the round-trip check below
 		_, _ = fmt.Sscanf(part[3], "m=%d,t=%d,p=%d", &a.memory, &a.passes, &a.threads)
 		a.salt, _ = base64.RawStdEncoding.DecodeString(part[4])
 		a.sum, _ = base64.RawStdEncoding.DecodeString(part[5])

@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// fromWindows1252 reads what Excel saves as "CSV" without "UTF-8" in Europe and America.
+// fromWindows1252 converts text to UTF-8 from Windows-1252, which Excel uses for plain "CSV" in Europe and America.
 func fromWindows1252(L *lua.LState, text string) string {
 	n := len(text)
 	for i := range len(text) {
@@ -31,7 +31,7 @@ func fromWindows1252(L *lua.LState, text string) string {
 	return b.String()
 }
 
-// own copies the fields of a row, which the reader keeps in one text, and charges for the row.
+// own charges for a row and clones its fields, so that they do not share memory with the input text.
 func own(L *lua.LState, fields []string) {
 	n := engine.TableBytes + len(fields)*engine.KeyBytes
 	for _, v := range fields {
@@ -44,7 +44,7 @@ func own(L *lua.LState, fields []string) {
 	}
 }
 
-// csvSeparator gives the option separator, or absent.
+// csvSeparator returns the separator option, or absent if it is not set.
 func csvSeparator(L *lua.LState, function string, options *lua.LTable, absent rune) rune {
 	v := options.RawGetString("separator")
 	if v == lua.LNil {
@@ -64,7 +64,7 @@ func csvSeparator(L *lua.LState, function string, options *lua.LTable, absent ru
 // validSeparator reports whether r can separate fields.
 func validSeparator(r rune) bool { return !strings.ContainsRune("\x00\"\r\n\uFFFD", r) }
 
-// csvFormat is format(rows, {columns, separator}). Rows are lists, or tables that have the columns as their keys.
+// csvFormat implements csv.format(rows, {columns, separator}). Each row is a list, or a table keyed by column name.
 func csvFormat(L *lua.LState) int {
 	rows, options := L.CheckTable(1), L.OptTable(2, L.CreateTable(0, 0))
 	onlyOptions(L, "csv.format", options, "columns", "separator")
@@ -72,7 +72,7 @@ func csvFormat(L *lua.LState) int {
 	w := csv.NewWriter(outputWriter{out})
 	w.Comma = csvSeparator(L, "csv.format", options, ',')
 	write := func(fields []string) {
-		if len(fields) == 1 && fields[0] == "" { // of which the writer makes an empty line, which is no row
+		if len(fields) == 1 && fields[0] == "" { // csv.Writer would write an empty line, which readers skip
 			w.Flush()
 			out.Write("\"\"\n")
 		} else if err := w.Write(fields); err != nil {
@@ -110,7 +110,7 @@ func csvFormat(L *lua.LState) int {
 	return engine.Return(L, lua.LString(text))
 }
 
-// csvRow gives the texts of a row: those of a list, or where there are columns, of the fields with these names.
+// csvRow returns the fields of a row as strings: the fields named by columns, or the list items if columns is nil.
 func csvRow(L *lua.LState, row *lua.LTable, columns []string, what string) []string {
 	n, other := listOf(L, row)
 	switch {
@@ -142,7 +142,8 @@ func csvRow(L *lua.LState, row *lua.LTable, columns []string, what string) []str
 	return fields
 }
 
-// listOf gives the length of a list that may have holes, and a key that is not one of the list, LNil if there is none.
+// listOf returns the length of a list, which may have holes, and one key that is not a list index, or LNil if there is
+// none.
 func listOf(L *lua.LState, t *lua.LTable) (n int, other lua.LValue) {
 	last := lua.LNil
 	if n = t.MaxN(); n > 0 {
@@ -152,7 +153,7 @@ func listOf(L *lua.LState, t *lua.LTable) (n int, other lua.LValue) {
 	return n, other
 }
 
-// outputWriter is an Output for functions that want an io.Writer.
+// outputWriter adapts an engine.Output to io.Writer.
 type outputWriter struct{ *engine.Output }
 
 func (w outputWriter) Write(b []byte) (int, error) {

@@ -20,21 +20,21 @@ var fileFunctions = map[string]lua.LGFunction{
 	"exists": filesExists, "stat": filesStat, "response": filesResponse,
 }
 
-// ask has the object do something that may wait for storage. Where it fails, the call ends.
+// ask runs an object operation that may block on storage. An error ends the call.
 func ask[T any](L *lua.LState, do func(ctx context.Context) (T, error)) T {
 	v, err := engine.Wait(L, do)
 	engine.Check(L, err)
 	return v
 }
 
-// fileArg gives the first argument as a file's name. A text that can be no name is that of a file which is not there: it is
-// often the path that somebody asks for.
+// fileArg returns the first argument as a file name, without validating it. An invalid name is treated as a missing
+// file, because it is often a path that a visitor requested.
 func fileArg(L *lua.LState, function string) string {
 	engine.Charge(L, 64)
 	return nameArg(L, 1, function, "the name")
 }
 
-// fileOf gives the file that the first argument names, nil where there is none.
+// fileOf returns the file named by the first argument, or nil if it does not exist.
 func fileOf(L *lua.LState, function string) *storage.File {
 	s, name := during(L, "files"), fileArg(L, function)
 	return ask(L, func(ctx context.Context) (*storage.File, error) {
@@ -46,7 +46,7 @@ func fileOf(L *lua.LState, function string) *storage.File {
 	})
 }
 
-// filesPut is put(name, bytes_or_upload, type) and gives what stat gives.
+// filesPut implements files.put(name, bytes_or_upload, type). It returns the same table as files.stat.
 func filesPut(L *lua.LState) int {
 	s := during(L, "files")
 	name, media := fileArg(L, "files.put"), mediaArg(L)
@@ -75,7 +75,7 @@ func filesPut(L *lua.LState) int {
 	return engine.Return(L, fileRow(L, &f))
 }
 
-// mediaArg gives the third argument as a media type; "" means that there is none.
+// mediaArg returns the third argument as a media type, or "" if it is nil.
 func mediaArg(L *lua.LState) string {
 	if L.Get(3) == lua.LNil {
 		return ""
@@ -95,7 +95,8 @@ func filesGet(L *lua.LState) int {
 	}
 	if f.Size > int64(s.Limits.Memory) {
 		engine.Abort(L, errs.New(errs.Limit, "file_read_limit",
-			"The file %q has %d bytes, and a script holds %d at most; answer with files.response to send it.", textutil.Clip(f.Name, 64), f.Size, s.Limits.Memory))
+			"The file %q has %d bytes, and a script holds %d at most; answer with files.response to send it.",
+			textutil.Clip(f.Name, 64), f.Size, s.Limits.Memory))
 	}
 	engine.Reserve(L, int(f.Size))
 	return engine.Return(L, lua.LString(ask(L, func(ctx context.Context) ([]byte, error) { return s.Object.ReadFile(ctx, f.Name) })))
@@ -129,7 +130,7 @@ func filesStat(L *lua.LState) int {
 	return engine.Return(L, lua.LNil)
 }
 
-// fileRow is a file as scripts see it.
+// fileRow returns a file's metadata as a Lua table.
 func fileRow(L *lua.LState, f *storage.File) *lua.LTable {
 	return engine.Record(L, map[string]lua.LValue{
 		"name": lua.LString(f.Name), "size": lua.LNumber(f.Size), "type": lua.LString(f.Type),
@@ -137,13 +138,13 @@ func fileRow(L *lua.LState, f *storage.File) *lua.LTable {
 	})
 }
 
-// fileAnswer is what files.response gives: the name of the file to answer with.
+// fileAnswer is the value that files.response returns. It holds the name of the file to send.
 type fileAnswer string
 
 var fileAnswerMeta = luavalue.Protected(nil)
 
-// filesResponse is response(name): a value to return. A file that is not there ends the call as
-// fail(404, …) does.
+// filesResponse implements files.response(name), which creates a value for a handler to return. A missing file ends the
+// call like fail(404, …).
 func filesResponse(L *lua.LState) int {
 	f := fileOf(L, "files.response")
 	if f == nil {
@@ -158,8 +159,8 @@ func noFile(name string) *errs.Error {
 	return e
 }
 
-// FileAnswer gives the file that a value of files.response stands for, as it is when the call ends, nil
-// where the value is none.
+// FileAnswer returns the file that a files.response value refers to, in its state at the end of the call. It returns
+// nil for any other value.
 func (s *Session) FileAnswer(ctx context.Context, v lua.LValue) (*storage.File, error) {
 	u, ok := v.(*lua.LUserData)
 	if !ok {
@@ -169,7 +170,7 @@ func (s *Session) FileAnswer(ctx context.Context, v lua.LValue) (*storage.File, 
 	if !ok {
 		return nil, nil
 	}
-	f, ok, err := s.Object.File(ctx, string(name)) // response has looked: nothing is waited for
+	f, ok, err := s.Object.File(ctx, string(name)) // does not block: files.response has looked it up
 	if err == nil && !ok {
 		err = noFile(string(name))
 	}

@@ -11,16 +11,15 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// hashing bounds the hashes of passwords that the process computes at once, and so their memory.
+// hashing limits the number of concurrent password hashes in the process, and thus their memory.
 var hashing = hashQueue{free: max(1, min(4, runtime.GOMAXPROCS(0)/2))}
 
-// maxHashes is how many wait for their turn. It is below the number of calls that dispatch has wait for one object, so
-// that a new one is not refused in favour of those that will be too late.
+// maxHashes is the maximum number of waiting hashes. It is lower than the number of calls that the kernel queues for
+// one object, so that new calls are not rejected in favor of calls that will time out.
 const maxHashes = 200
 
-// hashQueue lets some work at once, and others wait. If more come than can be served, the oldest would be served when
-// it is too late for them, and nobody in time. So of all that wait the newest is next. But first come those whose
-// clients have fewer waiting: who tries many passwords at once holds up himself.
+// hashQueue is a semaphore with a LIFO wait queue. Under overload, a FIFO queue would serve every waiter only after its
+// deadline. Clients with fewer waiters have priority, so a client that tries many passwords at once delays only itself.
 type hashQueue struct {
 	mu      sync.Mutex
 	free    int
@@ -29,7 +28,7 @@ type hashQueue struct {
 
 type turn struct {
 	client netip.Prefix
-	over   chan error // gets nil when it is their turn, or why it never will be
+	over   chan error // receives nil when the waiter gets a slot, or an error if it is rejected
 }
 
 // acquire waits for a free slot. Errors: errs.Busy if too many callers are waiting, or the error of ctx.
@@ -41,10 +40,14 @@ func (t *hashQueue) acquire(ctx context.Context, client netip.Addr) error {
 		return nil
 	}
 	own := &turn{over: make(chan error, 1)}
-	own.client, _ = client.Prefix(min(48, client.BitLen())) // one client may have all addresses of IPv6 that begin alike
+	own.client, _ = client.Prefix(min(48, client.BitLen())) // one client may own a whole IPv6 prefix
 	t.waiting = append(t.waiting, own)
 	if len(t.waiting) > maxHashes {
-		t.call(t.last()).over <- &errs.Error{Kind: errs.Busy, RetryAfter: time.Second, Message: "Too many passwords are being checked; try again later."}
+		t.call(t.last()).over <- &errs.Error{
+			Kind:       errs.Busy,
+			RetryAfter: time.Second,
+			Message:    "Too many passwords are being checked; try again later.",
+		}
 	}
 	t.mu.Unlock()
 	select {
@@ -58,7 +61,7 @@ func (t *hashQueue) acquire(ctx context.Context, client netip.Addr) error {
 		t.call(i)
 	}
 	t.mu.Unlock()
-	if i < 0 && <-own.over == nil { // its turn came just now
+	if i < 0 && <-own.over == nil { // a slot was granted concurrently
 		t.release()
 	}
 	return ctx.Err()
@@ -75,14 +78,15 @@ func (t *hashQueue) release() {
 	t.call(t.next()).over <- nil
 }
 
-// call takes one out of those that wait.
+// call removes waiter i from the queue and returns it.
 func (t *hashQueue) call(i int) *turn {
 	one := t.waiting[i]
 	t.waiting = slices.Delete(t.waiting, i, i+1)
 	return one
 }
 
-// next gives the newest of a client with the fewest, last the oldest of one with the most.
+// next returns the index of the newest waiter among the clients with the fewest waiters. Its counterpart last returns
+// the oldest among the clients with the most.
 func (t *hashQueue) next() (next int) {
 	of := t.clients()
 	for i, one := range t.waiting {

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// htmlEscape is escape(s): what is text in an element and in a quoted attribute.
+// htmlEscape implements html.escape(s). The result is safe in element content and in quoted attributes.
 func htmlEscape(L *lua.LState) int {
 	return engine.Return(L, lua.LString(escaped(L, engine.String(L, 1))))
 }
@@ -24,18 +24,18 @@ func escaped(L *lua.LState, s string) string {
 	return engine.Escape(L, s, html.EscapeString, `&<>"'`, 4)
 }
 
-// htmlJSON is json(value): JSON in which nothing ends a <script> or begins a comment there.
+// htmlJSON implements html.json(value). The JSON it returns cannot close a <script> element or start a comment in one.
 func htmlJSON(L *lua.LState) int {
 	text := jsonText(L, "html.json")
 	return engine.Return(L, lua.LString(engine.Escape(L, text, func(s string) string {
 		var b bytes.Buffer
 		json.HTMLEscape(&b, []byte(s))
 		return b.String()
-	}, "<>&\xe2", 5))) // of which U+2028 and U+2029 begin with the last
+	}, "<>&\xe2", 5))) // \xe2 is the first byte of U+2028 and U+2029
 }
 
-// htmlURL is url(value): a text as a part of an address, or the fields of a table as a query. It escapes what
-// encodeURIComponent does and !'()*, so that no quote ends an attribute.
+// htmlURL implements html.url(value). It encodes a string as a URL component, or a table as a query string. It escapes
+// the same characters as encodeURIComponent plus !'()*, so that a quote cannot end an attribute.
 func htmlURL(L *lua.LState) int {
 	fields, ok := L.Get(1).(*lua.LTable)
 	if !ok {
@@ -50,52 +50,53 @@ func htmlURL(L *lua.LState) int {
 			L.RaiseError("html.url: the key %s is no name of a field", luavalue.KeyText(key))
 		}
 		if v.Type() != lua.LTBool && !lua.LVCanConvToString(v) {
-			L.RaiseError("html.url: the field %s must be a string, a number or a boolean, not a %s", luavalue.KeyText(key), luavalue.TypeName(v))
+			L.RaiseError("html.url: the field %s must be a string, a number or a boolean, not a %s",
+				luavalue.KeyText(key), luavalue.TypeName(v))
 		}
 		text := luavalue.Text(v)
 		query.Set(string(name), text)
-		engine.ReserveMemory(L, engine.KeyBytes+16) // what the query has beside the texts
+		engine.ReserveMemory(L, engine.KeyBytes+16) // overhead of the url.Values entry
 		reserveURL(L, len(name)+len(text)+2)
 	}
 	return engine.Return(L, lua.LString(withoutPlus(query.Encode())))
 }
 
-// reserveURL charges for the address of n bytes, each of which may become three, twice.
+// reserveURL charges for URL-encoding n bytes. Each byte may expand to three, and the result is built twice.
 func reserveURL(L *lua.LState, n int) {
 	engine.Charge(L, 4+n/8)
 	engine.Reserve(L, 6*n)
 }
 
-// withoutPlus writes spaces so that they are right in a path, too.
+// withoutPlus encodes spaces as %20, which is also valid in a path.
 func withoutPlus(escaped string) string { return strings.ReplaceAll(escaped, "+", "%20") }
 
-// The templates of html.render are a part of Mustache: values, sections, comments. Templates have no
-// code, no partials and no other delimiters. What they show is plain data: metatables have no part in it.
+// html.render supports a subset of Mustache: values, sections and comments. Templates have no code, partials or custom
+// delimiters. They render plain data and ignore metatables.
 const (
 	maxTemplate = 256 << 10 // bytes
-	maxSections = 64        // within each other
+	maxSections = 64        // nesting depth
 )
 
-// tag is one of a template.
+// tag is a {{…}} tag in a template.
 type tag struct {
 	sign string // { or & is raw, # or ^ begins a section, / ends it, ! is a comment; empty for {{name}}
 	name string
-	at   int // where it stands in the template
+	at   int // byte offset in the template
 }
 
 func (t tag) String() string { return "{{" + t.sign + textutil.Clip(t.name, 64) + "}}" }
 
-// renderer writes a template while it reads it; what a section repeats is read again.
+// renderer renders a template while parsing it. It parses a repeated section again for each item.
 type renderer struct {
 	L        *lua.LState
 	template string
-	at       int          // how far it was read
+	at       int          // read offset
 	scopes   []lua.LValue // where names are looked up, innermost last
-	sections int          // that are not closed
+	sections int          // number of open sections
 	out      engine.Output
 }
 
-// htmlRender is render(template, values).
+// htmlRender implements html.render(template, values).
 func htmlRender(L *lua.LState) int {
 	r := renderer{L: L, template: engine.String(L, 1), scopes: []lua.LValue{L.OptTable(2, L.CreateTable(0, 0))}, out: engine.Output{L: L}}
 	if len(r.template) > maxTemplate {
@@ -111,7 +112,8 @@ func (r *renderer) fail(at int, format string, args ...any) {
 	r.L.RaiseError("html.render: line %d of the template: %s", r.line(at), fmt.Sprintf(format, args...))
 }
 
-// run writes the template up to the end of a section, or all of it. It only reads where show is false.
+// run renders up to the end of section, or to the end of the template for the zero tag. If show is false, it only
+// parses.
 func (r *renderer) run(section tag, show bool) {
 	for {
 		text, t, ok := r.next()
@@ -140,8 +142,8 @@ func (r *renderer) run(section tag, show bool) {
 	}
 }
 
-// next reads the text up to the next tag, and that. A section's tag or a comment that stands alone on its line takes
-// the whole line with it.
+// next returns the text before the next tag, and the tag. A section tag or comment that is alone on its line consumes
+// the whole line.
 func (r *renderer) next() (text string, t tag, ok bool) {
 	text, rest, found := strings.Cut(r.template[r.at:], "{{")
 	t.at = r.at + len(text)
@@ -176,8 +178,8 @@ func (r *renderer) next() (text string, t tag, ok bool) {
 	return text, t, true
 }
 
-// alone cuts the rest of the line from the texts before and after a tag if that line has only spaces beside the tag.
-// atStart says that before begins a line. spaces is how many bytes behind the tag were looked at.
+// alone trims a tag's line from the text before and after it, if the rest of that line is blank. atStart indicates that
+// before starts a line. spaces is the number of bytes scanned after the tag.
 func alone(before, after string, atStart bool) (text, rest string, spaces int) {
 	text, rest = strings.TrimRight(before, " \t"), strings.TrimLeft(after, " \t")
 	spaces = len(after) - len(rest)
@@ -189,7 +191,7 @@ func alone(before, after string, atStart bool) (text, rest string, spaces int) {
 	return before, after, spaces
 }
 
-// section writes a section once for each of its items, and reads one that has none.
+// section renders a section once per item, or skips it if there are none.
 func (r *renderer) section(t tag, show bool) {
 	if r.sections++; r.sections > maxSections {
 		r.fail(t.at, "more than %d sections within each other", maxSections)
@@ -210,7 +212,8 @@ func (r *renderer) section(t tag, show bool) {
 	r.sections--
 }
 
-// items gives those of a list, and any other value that is not false as one; for ^ one where there are none.
+// items returns the values for which a section is rendered: the items of a list, or any other truthy value once. An
+// inverted section (^) has one item if the value is empty, and none otherwise.
 func (r *renderer) items(t tag) []lua.LValue {
 	v := r.lookup(t.name)
 	list, isTable := v.(*lua.LTable)
@@ -231,8 +234,8 @@ func (r *renderer) items(t tag) []lua.LValue {
 	return []lua.LValue{v}
 }
 
-// lookup finds a name: its first part in the innermost scope that has it, what stands behind a dot in
-// the value before the dot. LNil if there is none.
+// lookup resolves a dotted name, or returns LNil. The first component comes from the innermost scope that defines it,
+// and each further component is a field of the previous value.
 func (r *renderer) lookup(name string) lua.LValue {
 	if name == "." {
 		return r.scopes[len(r.scopes)-1]
@@ -258,7 +261,7 @@ func fieldOf(v lua.LValue, name string) lua.LValue {
 	return lua.LNil
 }
 
-// text gives the text of a value: none for nil and json.null.
+// text returns the value of a tag as a string, which is empty for nil and json.null.
 func (r *renderer) text(t tag) string {
 	v := r.lookup(t.name)
 	if v == lua.LNil || v == luavalue.Null {
@@ -271,7 +274,7 @@ func (r *renderer) text(t tag) string {
 	return luavalue.Text(v)
 }
 
-// refuseCode raises where a value is no data.
+// refuseCode raises an error if v is not plain data.
 func (r *renderer) refuseCode(t tag, v lua.LValue) {
 	switch v.Type() {
 	case lua.LTFunction, lua.LTUserData, lua.LTThread:

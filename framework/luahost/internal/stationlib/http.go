@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	fetchTime = 10 * time.Second // that a call may wait for answers in all
-	sendTime  = time.Minute      // that http.send waits for one
+	fetchTime = 10 * time.Second // total time that a call may wait for responses
+	sendTime  = time.Minute      // time that http.send waits for one response
 )
 
 // httpFetch implements http.fetch. It returns the response, or nil and an error message.
@@ -59,14 +59,17 @@ func hasSideEffects(L *lua.LState, r *outgoing.Request) bool {
 	}
 }
 
-// fetch waits for an answer as long as the call may.
+// fetch sends r and waits for the response, within the call's remaining fetch time.
 func (s *Session) fetch(L *lua.LState, r *outgoing.Request) outgoing.Response {
 	if s.Request.Memo == nil {
 		s.Request.Memo = &model.Memo{}
 	}
 	waited := &s.Request.Memo.FetchTime
 	if *waited >= fetchTime {
-		return outgoing.Response{URL: r.URL.String(), Error: "the call has waited for answers for 10 s, which is all that it may; http.send needs no time of a call"}
+		return outgoing.Response{
+			URL:   r.URL.String(),
+			Error: "the call has waited for answers for 10 s, which is all that it may; http.send needs no time of a call",
+		}
 	}
 	engine.Charge(L, 1000)
 	if _, test := s.Object.(rehearsal); test {
@@ -94,7 +97,8 @@ func (s *Session) lockForWrite(L *lua.LState) {
 	})
 }
 
-// httpSend is send{url, …, done, name, retries}: a job that sends the request once the call is saved. It gives the job's name.
+// httpSend implements http.send{url, …, done, name, retries}. It schedules a job that sends the request after the call
+// commits, and returns the job's name.
 func httpSend(L *lua.LState) int {
 	const function = "http.send"
 	s, t := during(L, "http"), L.CheckTable(1)
@@ -105,11 +109,15 @@ func httpSend(L *lua.LState) int {
 	return s.stage(L, function, j, t)
 }
 
-// outgoing reads the request that a function is given, whose answer may take so long and whose body may have limit bytes.
+// outgoing builds a request from the options table in argument 1. maxTimeout caps the timeout option, limit caps the
+// body size in bytes, and more lists additional valid options.
 func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Duration, limit int, more ...string) *outgoing.Request {
 	t := L.CheckTable(1)
 	onlyOptions(L, function, t, append(more, "url", "method", "headers", "query", "json", "form", "body", "timeout")...)
-	r := &outgoing.Request{URL: sentText(L, function, "url", t.RawGetString("url")), Method: strings.ToUpper(textOption(L, function, "method", t.RawGetString("method")))}
+	r := &outgoing.Request{
+		URL:    sentText(L, function, "url", t.RawGetString("url")),
+		Method: strings.ToUpper(textOption(L, function, "method", t.RawGetString("method"))),
+	}
 	if query := form(L, function, "query", t.RawGetString("query")); len(query) > 0 {
 		join, shown := "?", r.URL.String()
 		if strings.Contains(shown, "?") {
@@ -150,7 +158,7 @@ func (s *Session) outgoing(L *lua.LState, function string, maxTimeout time.Durat
 	return r
 }
 
-// requestBody sets the body from one of three options, and gives its type.
+// requestBody sets the body of r from the body, form or json option, and returns its media type.
 func (s *Session) requestBody(L *lua.LState, function string, t *lua.LTable, limit int, r *outgoing.Request) (media string) {
 	body, fields, value := t.RawGetString("body"), t.RawGetString("form"), t.RawGetString("json")
 	given := 0
@@ -182,7 +190,7 @@ func (s *Session) requestBody(L *lua.LState, function string, t *lua.LTable, lim
 	return media
 }
 
-// form writes a table as the fields of a URL or a form.
+// form URL-encodes a table as a query string or form body.
 func form(L *lua.LState, function, option string, v lua.LValue) outgoing.Text {
 	if v == lua.LNil {
 		return nil
@@ -202,7 +210,7 @@ func form(L *lua.LState, function, option string, v lua.LValue) outgoing.Text {
 	return outgoing.Join(parts...)
 }
 
-// eachField yields the fields of a table in the order of their names, so that the same table gives the same request.
+// eachField yields the fields of a table sorted by name, so that equal tables produce equal requests.
 func eachField(L *lua.LState, function, option string, t *lua.LTable, yield func(name string, value outgoing.Text)) {
 	type field struct {
 		name  string
@@ -222,7 +230,7 @@ func eachField(L *lua.LState, function, option string, t *lua.LTable, yield func
 	}
 }
 
-// answerTable is an answer as scripts see it, or why there is none.
+// answerTable converts a response, or the error that prevented it, to a Lua table.
 func answerTable(L *lua.LState, r *outgoing.Response) *lua.LTable {
 	if r.Error != "" {
 		engine.Note(L, "a request got no answer: "+r.Error)
@@ -239,7 +247,7 @@ func answerTable(L *lua.LState, r *outgoing.Response) *lua.LTable {
 	})
 	addBody(L, t, r)
 	if r.Status < 200 || r.Status > 299 {
-		address, _, _ := strings.Cut(r.URL, "?") // a query may have what no log should
+		address, _, _ := strings.Cut(r.URL, "?") // the query may contain data that must not be logged
 		engine.Note(L, fmt.Sprintf("a request got the status %d from %s", r.Status, address))
 	}
 	return t

@@ -39,7 +39,7 @@ func logFunctions() map[string]lua.LGFunction {
 func printLog(L *lua.LState) int {
 	s := during(L, "print")
 	var b strings.Builder
-	for i := 1; i <= L.GetTop() && b.Len() <= s.Limits.Message; i++ { // log refuses what is longer
+	for i := 1; i <= L.GetTop() && b.Len() <= s.Limits.Message; i++ { // log rejects longer messages
 		if i > 1 {
 			b.WriteByte('\t')
 		}
@@ -49,7 +49,8 @@ func printLog(L *lua.LState) int {
 	return 0
 }
 
-// log adds an entry. Text that is not UTF-8 is mended: people log what they do not understand yet.
+// log adds a log entry. It replaces invalid UTF-8 instead of rejecting it, because authors often log data that they
+// have not inspected yet.
 func (s *Session) log(L *lua.LState, level storage.Level, message string, fields lua.LValue) {
 	engine.Charge(L, 16+len(message)/16)
 	if len(message) > s.Limits.Message {
@@ -72,11 +73,11 @@ func (s *Session) log(L *lua.LState, level storage.Level, message string, fields
 	engine.Check(L, s.Object.Log(level, strings.ToValidUTF8(message, "\uFFFD"), data))
 }
 
-// logPage is how many entries are asked for at once: so many of the largest fit well into the memory of a call.
+// logPage is the number of entries fetched at once. That many entries of maximum size fit easily in a call's memory.
 const logPage = 100
 
-// logQuery is query{level, limit, since, before, order, cursor, text, fields}: rows, and the cursor of
-// the next ones, nil at the end.
+// logQuery implements log.query{level, limit, since, before, order, cursor, text, fields}. It returns the rows and a
+// cursor for the next page, which is nil at the end.
 func logQuery(L *lua.LState) int {
 	s := during(L, "log.query")
 	q, limit := s.logsQuery(L, L.OptTable(1, L.CreateTable(0, 0)))
@@ -89,7 +90,7 @@ func logQuery(L *lua.LState) int {
 		}
 		q.Cursor = page.Next
 		if page.Next == "" || rows.Len() >= limit || len(page.Entries) < q.Limit {
-			break // at the end, full, or the store has looked at enough for one answer
+			break // no more entries, enough rows, or the store reached its scan limit
 		}
 	}
 	L.Push(rows)
@@ -100,7 +101,7 @@ func logQuery(L *lua.LState) int {
 	return 2
 }
 
-// logsPage asks the object and accounts for what it gave.
+// logsPage fetches one page of entries and charges for it.
 func (s *Session) logsPage(L *lua.LState, q storage.LogsQuery) storage.LogsPage {
 	engine.Charge(L, 1000)
 	page, err := engine.Wait(L, func(ctx context.Context) (storage.LogsPage, error) { return s.Object.Logs(ctx, q) })
@@ -117,8 +118,7 @@ func (s *Session) logsPage(L *lua.LState, q storage.LogsQuery) storage.LogsPage 
 	return page
 }
 
-// logRow is an entry as the log shows it to all: what the station knows of it, and beside that the
-// fields of the script.
+// logRow converts an entry to a table in the public log format: the script's fields plus the station's metadata.
 func logRow(L *lua.LState, e *storage.Entry) *lua.LTable {
 	v, err := decode(L, []byte(cmp.Or(string(e.Fields), "{}")))
 	row, ok := v.(*lua.LTable)
@@ -132,7 +132,7 @@ func logRow(L *lua.LState, e *storage.Entry) *lua.LTable {
 	return row
 }
 
-// logsQuery reads the options; json.null means none.
+// logsQuery parses the options of log.query. It treats json.null as unset.
 func (s *Session) logsQuery(L *lua.LState, options *lua.LTable) (q storage.LogsQuery, limit int) {
 	limit = listLimit
 	for key, v := options.Next(lua.LNil); key != lua.LNil; key, v = options.Next(key) {
@@ -160,13 +160,14 @@ func (s *Session) logsQuery(L *lua.LState, options *lua.LTable) (q storage.LogsQ
 		case "fields":
 			q.Fields = s.logFields(L, v)
 		default:
-			L.RaiseError("log.query: there is no option '%s': use level, limit, since, before, order, cursor, text or fields", textutil.Clip(luavalue.Text(key), 64))
+			L.RaiseError("log.query: there is no option '%s': use level, limit, since, before, order, cursor, text or fields",
+				textutil.Clip(luavalue.Text(key), 64))
 		}
 	}
 	return q, limit
 }
 
-// logTime reads seconds as time.now gives them, also from a text, or a text as time.parse reads it.
+// logTime parses a time: Unix seconds as a number or numeric string, or any string that time.parse accepts.
 func logTime(L *lua.LState, name string, v lua.LValue) time.Time {
 	var t time.Time
 	s, ok := engine.Number(L, v)
@@ -183,7 +184,7 @@ func logTime(L *lua.LState, name string, v lua.LValue) time.Time {
 	return t
 }
 
-// logLevels reads levels in any case: one, several separated by commas, or a list.
+// logLevels parses log levels, ignoring case. v is one level, a comma-separated string of levels, or a list.
 func logLevels(L *lua.LState, v lua.LValue) (found []storage.Level) {
 	var names []string
 	switch v := v.(type) {
@@ -199,14 +200,15 @@ func logLevels(L *lua.LState, v lua.LValue) (found []storage.Level) {
 	for _, name := range names {
 		level := storage.Level(strings.ToUpper(strings.TrimSpace(name)))
 		if !slices.Contains(levels, level) {
-			L.RaiseError("log.query: level must be one or several of DEBUG, INFO, WARNING, ERROR, CRITICAL; '%s' is none", textutil.Clip(name, 64))
+			L.RaiseError("log.query: level must be one or several of DEBUG, INFO, WARNING, ERROR, CRITICAL; '%s' is none",
+				textutil.Clip(name, 64))
 		}
 		found = append(found, level)
 	}
 	return found
 }
 
-// logFields reads name → value, in the order of the names.
+// logFields converts a table of names and values to filters, sorted by name.
 func (s *Session) logFields(L *lua.LState, v lua.LValue) (filters []storage.FieldFilter) {
 	t, ok := v.(*lua.LTable)
 	if !ok {

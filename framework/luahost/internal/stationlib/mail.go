@@ -14,8 +14,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// mailSend is send{to, reply_to, subject, text, html, name, retries}: a job that sends a mail. It gives the job's name, or nil and why
-// there is none. Addresses often come from visitors, whose call must not fail for that, so the object's log has the reason too.
+// mailSend implements mail.send{to, reply_to, subject, text, html, name, retries}. It schedules a job that sends an
+// email and returns the job's name, or nil and a reason. Addresses often come from visitors, so a rejected email does
+// not fail the call; the reason is also written to the object's log.
 func mailSend(L *lua.LState) int {
 	const function = "mail.send"
 	s := during(L, "mail")
@@ -48,7 +49,7 @@ func (s *Session) warnMail(L *lua.LState, message string, m *outgoing.Mail, caus
 	engine.Check(L, s.Object.Log(storage.Warning, message, fields))
 }
 
-// admits says why a mail cannot be sent; if it can, it counts.
+// admits returns an error if m cannot be sent. Otherwise it counts m toward the rate limit.
 func (s *Session) admits(L *lua.LState, m *outgoing.Mail) error {
 	if err := m.Check(); err != nil {
 		return err
@@ -62,7 +63,8 @@ func (s *Session) admits(L *lua.LState, m *outgoing.Mail) error {
 	return s.unsent(s.countMails(L, len(m.To)))
 }
 
-// unsent has the station tell people of a mail that was refused for another reason than what it holds: visitors write wrong addresses.
+// unsent reports err to the operator, if it is not nil, and returns it. It is not used for errors in an email's
+// content, because visitors routinely mistype addresses.
 func (s *Session) unsent(err error) error {
 	if err != nil {
 		s.Object.EmailRefused(err.Error())
@@ -70,10 +72,10 @@ func (s *Session) unsent(err error) error {
 	return err
 }
 
-// sentKey is where an object keeps to how many people it has sent mails, by minutes since 1970.
+// sentKey is the state key that holds an object's recipient counts, by minutes since the Unix epoch.
 const sentKey = jobs.Reserved + "mails"
 
-// countMails counts n mails, unless the object would send more within an hour than it may.
+// countMails records n recipients. It returns an error instead if the object would exceed its hourly limit.
 func (s *Session) countMails(L *lua.LState, n int) error {
 	sent := map[int64]int{}
 	if value, ok := s.Object.Get(sentKey); ok {
@@ -97,7 +99,7 @@ func (s *Session) countMails(L *lua.LState, n int) error {
 	sent[now] += n
 	value, err := json.Marshal(sent)
 	if err != nil {
-		panic(err) // it has numbers alone
+		panic(err) // cannot happen for a map of numbers
 	}
 	engine.Charge(L, 1000)
 	engine.Check(L, s.Object.Set(sentKey, value))

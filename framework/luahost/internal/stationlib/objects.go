@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// objectsCall is call(id, method, request): the value and the status that the other object answers. A
-// failure is a value too.
+// objectsCall implements objects.call(id, method, request). It returns the other object's response value and status. A
+// failure is returned as a value too.
 func objectsCall(L *lua.LState) int {
 	s, vm := during(L, "objects"), engine.Of(L)
 	address, method := nameArg(L, 1, "objects.call", "the id"), nameArg(L, 2, "objects.call", "the method")
@@ -53,7 +53,8 @@ func objectsCall(L *lua.LState) int {
 	return engine.Return(L, answerValue(L, method, r), lua.LNumber(r.Status))
 }
 
-// errorTable is the error as HTTP clients get it. Line and traceback are for callers who may see the source.
+// errorTable returns e as a table in the format of HTTP error responses. The line and traceback are included only for
+// callers who may see the source.
 func (s *Session) errorTable(L *lua.LState, e *errs.Error) *lua.LTable {
 	fields := map[string]lua.LValue{"status": lua.LString("error"), "error": lua.LString(e.Text()), "code": lua.LString(e.CodeOf())}
 	if s.Request.Call.Caller.Has(id.RoleOperator) && e.Kind != errs.Refused {
@@ -67,9 +68,9 @@ func (s *Session) errorTable(L *lua.LState, e *errs.Error) *lua.LTable {
 	return engine.Record(L, fields)
 }
 
-// answerValue gives what an object answered: JSON as a value, other bytes as a string, also those that
-// are called JSON and are none; nil where there is no body, as for HEAD. Of a file it says what
-// files.stat says: its bytes stay where they are.
+// answerValue converts an object's response to a Lua value. JSON is decoded; any other body, including malformed JSON,
+// becomes a string. An empty body or a response to HEAD is nil. A file becomes the table that files.stat returns, and
+// its contents are not read.
 func answerValue(L *lua.LState, method string, r model.Result) lua.LValue {
 	if r.File != nil && method != "HEAD" {
 		return fileRow(L, r.File)
@@ -89,7 +90,7 @@ func answerValue(L *lua.LState, method string, r model.Result) lua.LValue {
 	return lua.LString(r.Body)
 }
 
-// IsJSON reports whether a Content-Type is one of JSON.
+// IsJSON reports whether contentType is a JSON media type.
 func IsJSON(contentType string) bool {
 	media, _, _ := strings.Cut(strings.ToLower(contentType), ";")
 	media = strings.TrimSpace(media)
@@ -111,7 +112,8 @@ func objectsList(L *lua.LState) int {
 	return engine.Return(L, t)
 }
 
-// objectsExists is exists(id): whether this station has the object. A text that is no id names none.
+// objectsExists implements objects.exists(id), which reports whether this station has the object. It returns false for
+// an invalid ID.
 func objectsExists(L *lua.LState) int {
 	s := during(L, "objects")
 	name, station, err := id.ParseAddress(nameArg(L, 1, "objects.exists", "the id"))

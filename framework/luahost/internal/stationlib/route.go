@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// route is route(pattern, handler), for the top level of a script. It gives the handler. A test calls route(pattern) for
-// that of a route that is there.
+// route implements route(pattern, handler), which registers a route while the script loads and returns the handler.
+// Tests call route(pattern) to get the handler of an existing route.
 func route(L *lua.LState) int {
 	s := of(L)
 	pattern, handler := nameArg(L, 1, "route", "the pattern"), L.Get(2)
@@ -37,7 +37,7 @@ func route(L *lua.LState) int {
 	case !isText && handler.Type() != lua.LTFunction:
 		wrong("the handler must be a function or a text, not a " + luavalue.TypeName(handler))
 	}
-	engine.Charge(L, 16*(1+len(s.Routes.Patterns))) // with each of which the pattern may be compared
+	engine.Charge(L, 16*(1+len(s.Routes.Patterns))) // the pattern may be compared with every existing one
 	if err := s.Routes.Add(pattern); err != nil {
 		wrong(err.Error())
 	}
@@ -49,7 +49,7 @@ func route(L *lua.LState) int {
 	return engine.Return(L, handler)
 }
 
-// Text gives the answer of a route whose handler is a text.
+// Text returns the response for a route whose handler is a string.
 func (s *Session) Text(pattern string, text lua.LString) model.Result {
 	header := s.texts[pattern]
 	if header == nil {

@@ -28,7 +28,7 @@ const (
 
 func (s *Session) now() time.Time { return time.Now().Add(s.ahead) }
 
-// scheduleAfter is after(seconds, function, payload, options).
+// scheduleAfter implements schedule.after(seconds, function, payload, options).
 func scheduleAfter(L *lua.LState) int {
 	s := during(L, "schedule")
 	seconds := engine.Float(L, 1)
@@ -38,7 +38,7 @@ func scheduleAfter(L *lua.LState) int {
 	return s.schedule(L, "schedule.after", s.now().Add(time.Duration(seconds*float64(time.Second))))
 }
 
-// scheduleAt is at(time, function, payload, options).
+// scheduleAt implements schedule.at(time, function, payload, options).
 func scheduleAt(L *lua.LState) int {
 	s := during(L, "schedule")
 	engine.RejectNil(L, 1, "a time")
@@ -77,7 +77,7 @@ func (s *Session) schedule(L *lua.LState, function string, due time.Time) int {
 	return s.stage(L, function, j, options)
 }
 
-// functionNamed gives the name of a global function of the script.
+// functionNamed returns v as a string. It raises an error unless v is the name of a global function.
 func (s *Session) functionNamed(L *lua.LState, function string, v lua.LValue) string {
 	name, isText := v.(lua.LString)
 	if _, ok := engine.Of(L).Globals.RawGetString(string(name)).(*lua.LFunction); !ok || !isText {
@@ -86,7 +86,7 @@ func (s *Session) functionNamed(L *lua.LState, function string, v lua.LValue) st
 	return string(name)
 }
 
-// stage stores a job with the options name and retries, and gives its name.
+// stage applies the name and retries options to j, schedules it, and returns the job's name to the script.
 func (s *Session) stage(L *lua.LState, function string, j jobs.Job, options *lua.LTable) int {
 	j.ID = id.NewRequest()
 	if j.Name = textOption(L, function, "name", options.RawGetString("name")); j.Name == "" {
@@ -108,7 +108,7 @@ func (s *Session) stage(L *lua.LState, function string, j jobs.Job, options *lua
 	return engine.Return(L, lua.LString(j.Name))
 }
 
-// scheduleCancel is cancel(name): whether there was such a job.
+// scheduleCancel implements schedule.cancel(name), which reports whether the job existed.
 func scheduleCancel(L *lua.LState) int {
 	s := during(L, "schedule")
 	engine.Charge(L, 1000)
@@ -117,7 +117,7 @@ func scheduleCancel(L *lua.LState) int {
 	return engine.Return(L, lua.LBool(found))
 }
 
-// jobPayload gives the argument of a job's function: its payload, the answer to its request, or an empty table.
+// jobPayload returns the argument for a job's function: its payload, the response to its request, or an empty table.
 func (s *Session) jobPayload(L *lua.LState) (lua.LValue, error) {
 	if s.Request.Call.Job.HasResponse {
 		var r outgoing.Response
@@ -133,12 +133,13 @@ func (s *Session) jobPayload(L *lua.LState) (lua.LValue, error) {
 	return decode(L, s.Request.Call.Body)
 }
 
-// RunJob calls the function of the job that the call is.
+// RunJob calls the function of the current call's job.
 func (s *Session) RunJob(L *lua.LState) error {
 	j := s.Request.Call.Job
 	fn, ok := engine.Of(L).Globals.RawGetString(j.Run).(*lua.LFunction)
 	if !ok {
-		return errs.New(errs.Script, "", "The job %q cannot run: the script has no global function %s any more.", j.Name, textutil.Clip(j.Run, 64))
+		return errs.New(errs.Script, "", "The job %q cannot run: the script has no global function %s any more.",
+			j.Name, textutil.Clip(j.Run, 64))
 	}
 	payload, err := s.jobPayload(L)
 	if err != nil {

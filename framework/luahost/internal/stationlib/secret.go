@@ -11,17 +11,18 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// envSecret is secret(name): a value that stands for a secret, or nil and why there is none. Scripts join it to texts
-// and give it to requests, and never see what it stands for.
+// envSecret implements env.secret(name). It returns an opaque handle for a secret, or nil and a reason. Scripts can
+// concatenate the handle with strings and use it in requests, but cannot read the secret.
 func envSecret(L *lua.LState) int {
 	name := engine.String(L, 1)
 	if of(L).Settings.Outgoing.Secrets[name] != "" {
 		return engine.Return(L, newSecret(L, outgoing.Text{{Secret: name}}))
 	}
-	return engine.Nothing(L, "env.secret", "the station has no secret '"+textutil.Clip(name, 64)+"': secrets does not list it, or it is not set")
+	return engine.Nothing(L, "env.secret",
+		"the station has no secret '"+textutil.Clip(name, 64)+"': secrets does not list it, or it is not set")
 }
 
-// newSecret gives a value for texts that stand one behind the other.
+// newSecret returns an opaque handle for the concatenation of parts.
 func newSecret(L *lua.LState, parts ...outgoing.Text) lua.LValue {
 	size := 0
 	for _, t := range parts {
@@ -34,7 +35,7 @@ func newSecret(L *lua.LState, parts ...outgoing.Text) lua.LValue {
 
 var secretMeta *lua.LTable
 
-func init() { // newSecret needs it
+func init() { // avoids an initialization cycle with newSecret
 	secretMeta = luavalue.Protected(map[string]lua.LGFunction{
 		"__concat": func(L *lua.LState) int {
 			before, after := sentText(L, "..", "a value", L.Get(1)), sentText(L, "..", "a value", L.Get(2))
@@ -48,7 +49,7 @@ func init() { // newSecret needs it
 	})
 }
 
-// sentText is textOf for what leaves the station, and so may have secrets.
+// sentText is like textOf for outgoing data, which may contain secrets.
 func sentText(L *lua.LState, function, what string, v lua.LValue) outgoing.Text {
 	if t, ok := luavalue.Secret(v); ok {
 		return t
@@ -56,7 +57,7 @@ func sentText(L *lua.LState, function, what string, v lua.LValue) outgoing.Text 
 	return outgoing.Plain(textOf(L, function, what, v))
 }
 
-// reveal gives the bytes that a text stands for, to compute with. No script may get them.
+// reveal returns t with its secrets substituted, for use in computations. The result must never reach a script.
 func (s *Session) reveal(t outgoing.Text) string {
 	var b strings.Builder
 	for _, p := range t {

@@ -1,7 +1,7 @@
-// Package stationlib has the libraries that a station gives its scripts: state, files, log, objects,
-// json, csv, time, crypto, html and env. LUA.md describes their functions.
+// Package stationlib implements the libraries that a station provides to scripts, such as state, files, log, objects,
+// json, csv, time, crypto, html and env. LUA.md documents their functions.
 //
-// A function finds what it needs of the call in a Session. It charges engine for its work.
+// Each function gets the current call from a Session and charges for its work through package engine.
 package stationlib
 
 import (
@@ -35,12 +35,12 @@ type Limits struct {
 	engine.Limits
 
 	Response int // bytes of a response's body
-	Header   int // bytes of the headers that a script gives its response
+	Header   int // bytes of the response headers that a script sets
 	Message  int // bytes of a log message
 	Entry    int // bytes of a log entry, message and fields
 	Key      int // bytes of a state key
 	Value    int // bytes of a state value as JSON
-	Request  int // bytes of the request that a script gives another object
+	Request  int // bytes of a request to another object
 }
 
 // Settings are the parts of the station's configuration that the libraries read.
@@ -53,18 +53,19 @@ type Settings struct {
 	Values map[string]string
 }
 
-// Session is what the libraries know of a script and of the call that runs. It is the Owner of the script's VM.
+// Session holds the state that the libraries need about a script and its current call. It is the Owner of the script's
+// VM.
 type Session struct {
 	Limits   Limits
 	Settings Settings
-	Modules  map[string]*lua.FunctionProto // by the names that `require` takes
-	Texts    map[string]lua.LValue         // by those that `embed` takes; all VMs of a script share them
+	Modules  map[string]*lua.FunctionProto // keyed by `require` name
+	Texts    map[string]lua.LValue         // keyed by `embed` name; shared by all VMs of a script
 	Encoder  luavalue.Encoder
 
 	Routes   *routes.Table
-	Handlers *lua.LTable // by the patterns of Routes; nil if there are none
+	Handlers *lua.LTable // keyed by route pattern; nil if there are no routes
 
-	Schedules func() ([]jobs.Schedule, error) // that the script declares
+	Schedules func() ([]jobs.Schedule, error) // returns the schedules that the script declares
 
 	Redact        redact.Names // from `object.redact`; masked in the fields of log entries
 	CollectRedact func() error // adds the current `object.redact` to Redact; nil once the script has loaded
@@ -73,12 +74,12 @@ type Session struct {
 	Request *model.Request // nil while the script loads
 
 	call   *lua.LTable              // the script's second argument
-	parts  map[string]lua.LValue    // of call, as far as they are kept
-	loaded *lua.LTable              // what modules returned
-	baked  map[string]cookie        // the cookies that the script set, by their names
-	ahead  time.Duration            // of the clock, in a test that has advanced it
-	answer *lua.LFunction           // gets what a test sends; nil for none
-	texts  map[string][]model.Field // the headers of texts that routes send, by their patterns
+	parts  map[string]lua.LValue    // cached fields of call
+	loaded *lua.LTable              // results of loaded modules
+	baked  map[string]cookie        // cookies that the script set, by name
+	ahead  time.Duration            // clock offset set by test.advance
+	answer *lua.LFunction           // function set by test.answer, or nil
+	texts  map[string][]model.Field // cached headers of routes with string handlers, by pattern
 
 	cookieRead   bool // see CookieRead
 	requestBytes int  // estimated size of the Lua values that were built from the request
@@ -86,8 +87,8 @@ type Session struct {
 
 func of(L *lua.LState) *Session { return engine.Of(L).Owner.(*Session) }
 
-// during gives the session during a call. While the script loads there is no object to speak to, and
-// the library called name refuses.
+// during returns the session of the current call. While the script loads there is no object, so it raises an error that
+// names the library.
 func during(L *lua.LState, name string) *Session {
 	s := of(L)
 	if s.Object == nil {
@@ -96,8 +97,8 @@ func during(L *lua.LState, name string) *Session {
 	return s
 }
 
-// encode gives a value as JSON that is its own, nil where it is longer than limit. Values that are none raise an error of
-// the function called name, which calls the value root.
+// encode returns v as newly allocated JSON, or nil if that exceeds limit bytes. If v cannot be encoded, it raises an
+// error that refers to the function as name and to the value as root.
 func (s *Session) encode(L *lua.LState, v lua.LValue, limit int, use luavalue.Use, name, root string) []byte {
 	b, err := s.Encoder.Encode(v, limit, use)
 	if err != nil && !err.Long {
@@ -113,7 +114,7 @@ func decode(L *lua.LState, data []byte) (lua.LValue, error) {
 	return luavalue.Decode(L, data, nil, func(n int) { engine.ReserveMemory(L, n) })
 }
 
-// wait runs what waits for long in a place of its own: see Request.Wait.
+// wait is like engine.Wait for long waits. It runs work through model.Request.Wait if that is set.
 func wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, error) {
 	r := of(L).Request
 	return engine.Wait(L, func(ctx context.Context) (v T, err error) {
@@ -128,7 +129,7 @@ func wait[T any](L *lua.LState, work func(ctx context.Context) (T, error)) (T, e
 	})
 }
 
-// textOf gives the text of a string or a number, which a function calls what.
+// textOf returns a string or number as a string. For other types it raises an error that refers to the value as what.
 func textOf(L *lua.LState, function, what string, v lua.LValue) string {
 	if !lua.LVCanConvToString(v) {
 		L.RaiseError("%s: %s must be a string, not a %s", function, what, luavalue.TypeName(v))
@@ -136,7 +137,8 @@ func textOf(L *lua.LState, function, what string, v lua.LValue) string {
 	return luavalue.Text(v)
 }
 
-// textOption gives a string of a table of options; nil and json.null mean none, as a payload may hold either.
+// textOption returns the value of a string option. It returns "" for both nil and json.null, because a payload may
+// contain either.
 func textOption(L *lua.LState, function, name string, v lua.LValue) string {
 	if v == lua.LNil || v == luavalue.Null {
 		return ""
@@ -144,22 +146,23 @@ func textOption(L *lua.LState, function, name string, v lua.LValue) string {
 	return textOf(L, function, name, v)
 }
 
-// onlyOptions raises where a table of options has another one, as one with a mistake in its name.
+// onlyOptions raises an error if options has a key that is not in names, such as a misspelled one.
 func onlyOptions(L *lua.LState, function string, options *lua.LTable, names ...string) {
 	options.ForEach(func(key, _ lua.LValue) {
 		if name := luavalue.Text(key); !slices.Contains(names, name) {
 			last := len(names) - 1
-			L.RaiseError("%s: there is no option '%s': use %s or %s", function, textutil.Clip(name, 64), strings.Join(names[:last], ", "), names[last])
+			L.RaiseError("%s: there is no option '%s': use %s or %s",
+				function, textutil.Clip(name, 64), strings.Join(names[:last], ", "), names[last])
 		}
 	})
 }
 
 const (
-	listLimit    = 100  // rows of state.list and log.query without a limit
-	maxListLimit = 1000 // rows at most
+	listLimit    = 100  // default number of rows for state.list and log.query
+	maxListLimit = 1000 // maximum number of rows
 )
 
-// limitOption gives the limit of a table of options: a number or, as a query has it, the text of one.
+// limitOption parses a limit option. It accepts a numeric string, because query parameters are strings.
 func limitOption(L *lua.LState, function string, v lua.LValue) int {
 	if v == lua.LNil || v == luavalue.Null {
 		return listLimit
@@ -171,7 +174,7 @@ func limitOption(L *lua.LState, function string, v lua.LValue) int {
 	return int(n)
 }
 
-// nameArg gives argument n, which must be a string.
+// nameArg returns argument n, which must be a string.
 func nameArg(L *lua.LState, n int, function, what string) string {
 	s, ok := L.Get(n).(lua.LString)
 	if !ok {

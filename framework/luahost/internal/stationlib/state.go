@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// keyArg gives the first argument as a state key.
+// keyArg returns the first argument, which must be a valid state key.
 func (s *Session) keyArg(L *lua.LState, function string) string {
 	key := nameArg(L, 1, function, "the key")
 	if len(key) > s.Limits.Key {
@@ -29,15 +29,15 @@ func (s *Session) keyArg(L *lua.LState, function string) string {
 	return key
 }
 
-// maybeKey gives the first argument, and whether it can be a state key. Visitors may write any text into an address or a form:
-// no value has one that cannot.
+// maybeKey returns the first argument and reports whether it is a valid state key. Visitors can put any text in a URL
+// or form, so callers treat an invalid key as missing.
 func (s *Session) maybeKey(L *lua.LState, function string) (key string, ok bool) {
 	key = nameArg(L, 1, function, "the key")
 	engine.Charge(L, 16)
 	return key, key != "" && len(key) <= s.Limits.Key && utf8.ValidString(key) && !strings.HasPrefix(key, jobs.Reserved)
 }
 
-// value gives a stored value as the script's own copy.
+// value decodes a stored value into a copy that the script owns.
 func value(L *lua.LState, key string, data []byte) lua.LValue {
 	engine.Charge(L, len(data)/16)
 	v, err := luavalue.DecodeStored(L, data, func(n int) { engine.ReserveMemory(L, n) })
@@ -47,7 +47,7 @@ func value(L *lua.LState, key string, data []byte) lua.LValue {
 	return v
 }
 
-// read gives the value of a key, LNil if there is none.
+// read returns the value of a key, or LNil if there is none.
 func (s *Session) read(L *lua.LState, key string) lua.LValue {
 	if data, ok := s.Object.Get(key); ok {
 		return value(L, key, data)
@@ -127,7 +127,7 @@ func stateUpdate(L *lua.LState) int {
 
 func stateAll(L *lua.LState) int {
 	s, t := during(L, "state"), L.CreateTable(0, 8)
-	L.Push(t) // where the account finds it
+	L.Push(t) // so that the memory limit counts it
 	s.Object.Range("", "", false, func(key string, data []byte) bool {
 		engine.Charge(L, 16)
 		engine.ReserveMemory(L, engine.KeyBytes+len(key))
@@ -149,7 +149,7 @@ func stateKeys(L *lua.LState) int {
 	return 1
 }
 
-// stateList is list{prefix, limit, after, reverse}: rows, and the key to continue behind.
+// stateList implements state.list{prefix, limit, after, reverse}. It returns the rows and the key to continue after.
 func stateList(L *lua.LState) int {
 	s, q := during(L, "state"), L.OptTable(1, L.CreateTable(0, 0))
 	option := func(name string) string { return textOption(L, "state.list", name, q.RawGetString(name)) }

@@ -15,7 +15,7 @@ import (
 
 type functions = map[string]lua.LGFunction
 
-// Libraries gives the libraries. The one without a name has the global functions.
+// Libraries returns the station's libraries. The unnamed one holds the global functions.
 func Libraries() []engine.Library {
 	return []engine.Library{
 		{Functions: functions{"fail": fail, "print": printLog, "require": require, "embed": embed, "route": route}},
@@ -26,7 +26,11 @@ func Libraries() []engine.Library {
 		{Name: "log", Functions: logFunctions()},
 		{Name: "files", Functions: fileFunctions},
 		{Name: "objects", Functions: functions{"call": objectsCall, "list": objectsList, "exists": objectsExists}},
-		{Name: "json", Functions: functions{"encode": jsonEncode, "decode": jsonDecode, "array": jsonArray}, Values: map[string]lua.LValue{"null": luavalue.Null}},
+		{
+			Name:      "json",
+			Functions: functions{"encode": jsonEncode, "decode": jsonDecode, "array": jsonArray},
+			Values:    map[string]lua.LValue{"null": luavalue.Null},
+		},
 		{Name: "time", Functions: functions{
 			"now": timeNow, "iso": timeISO, "parse": timeParse, "format": timeFormat, "parts": timeParts, "from": timeFrom,
 		}},
@@ -41,7 +45,7 @@ func Libraries() []engine.Library {
 	}
 }
 
-// fail is fail(status, code, message): it ends the call with the script's own answer.
+// fail implements fail(status, code, message), which ends the call with an error response.
 func fail(L *lua.LState) int {
 	during(L, "fail")
 	status, code, message := engine.Float(L, 1), engine.String(L, 2), engine.String(L, 3)
@@ -59,8 +63,8 @@ func fail(L *lua.LState) int {
 
 var snakeCase = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
 
-// require is require(name): what the module returned, true where that was nothing. A module runs once in
-// a VM, when it is first asked for.
+// require implements require(name). It returns the module's result, or true if the module returned nothing. Each module
+// runs once per VM, on first use.
 func require(L *lua.LState) int {
 	s, vm := of(L), engine.Of(L)
 	given := engine.String(L, 1)
@@ -80,7 +84,7 @@ func require(L *lua.LState) int {
 	if v == lua.LNil {
 		s.loaded.RawSetString(name, lua.LFalse)
 		defer func() {
-			if s.loaded.RawGetString(name) == lua.LFalse { // it raised: another try begins anew
+			if s.loaded.RawGetString(name) == lua.LFalse { // the module raised an error; allow a retry
 				s.loaded.RawSetString(name, lua.LNil)
 			}
 		}()
@@ -106,7 +110,8 @@ func (s *Session) collectRedact(L *lua.LState) {
 	}
 }
 
-// embed is embed(name): the text of a file. The compiler has put the name there by which the text is known.
+// embed implements embed(name), which returns the contents of a file. The compiler has already resolved name to a key
+// of Session.Texts.
 func embed(L *lua.LState) int {
 	name := engine.String(L, 1)
 	text := of(L).Texts[name]
@@ -116,10 +121,10 @@ func embed(L *lua.LState) int {
 	return engine.Return(L, text)
 }
 
-// jsonEncode gives the text of a value; a value that is no JSON raises.
+// jsonEncode implements json.encode(value). It raises an error if the value cannot be encoded.
 func jsonEncode(L *lua.LState) int { return engine.Return(L, lua.LString(jsonText(L, "json.encode"))) }
 
-// jsonText gives the first argument of a function as JSON.
+// jsonText returns the first argument encoded as JSON.
 func jsonText(L *lua.LState, function string) string {
 	s := of(L)
 	b := s.encode(L, L.CheckAny(1), s.Limits.Memory/2, luavalue.ForOthers, function, "value")
@@ -131,7 +136,7 @@ func jsonText(L *lua.LState, function string) string {
 	return string(b)
 }
 
-// jsonDecode gives a value, or nil and what is wrong with the text.
+// jsonDecode implements json.decode(text). It returns the value, or nil and an error message.
 func jsonDecode(L *lua.LState) int {
 	text := engine.String(L, 1)
 	engine.Reserve(L, len(text))
@@ -143,7 +148,7 @@ func jsonDecode(L *lua.LState) int {
 	return engine.Return(L, v)
 }
 
-// jsonArray marks a table, or a new one, as an array.
+// jsonArray implements json.array(t). It marks t as an array, or returns a new array if t is omitted.
 func jsonArray(L *lua.LState) int {
 	if L.GetTop() == 0 {
 		engine.Reserve(L, engine.TableBytes)
@@ -163,5 +168,6 @@ func envGet(L *lua.LState) int {
 	if v, ok := of(L).Settings.Env[name]; ok {
 		return engine.Return(L, lua.LString(v))
 	}
-	return engine.Nothing(L, "env.get", "the station gives its scripts no variable '"+textutil.Clip(name, 64)+"': env does not list it, or it is not set")
+	return engine.Nothing(L, "env.get",
+		"the station gives its scripts no variable '"+textutil.Clip(name, 64)+"': env does not list it, or it is not set")
 }

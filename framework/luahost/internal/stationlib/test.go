@@ -14,13 +14,13 @@ import (
 	"github.com/dbbasic/station/framework/outgoing"
 )
 
-// rehearsal is an object of a test, whose jobs only run when the test says so.
+// rehearsal is implemented by the objects that tests run on. Their jobs run only when the test advances the clock.
 type rehearsal interface {
 	Plan(all []jobs.Schedule, now time.Time)
 	NextJob(until time.Time) (jobs.Job, bool)
 }
 
-// rehearsed gives the object of the test that runs.
+// rehearsed returns the object of the running test. It raises an error outside a test.
 func (s *Session) rehearsed(L *lua.LState, function string) rehearsal {
 	object, ok := s.Object.(rehearsal)
 	if !ok {
@@ -29,10 +29,10 @@ func (s *Session) rehearsed(L *lua.LState, function string) rehearsal {
 	return object
 }
 
-// maxAdvance is the most seconds that a test may advance the clock by in one call.
+// maxAdvance is the maximum argument of test.advance, in seconds.
 const maxAdvance = 400 * 24 * 3600
 
-// testAdvance is advance(seconds): it sets the clock of a test forward, and runs what is due until then.
+// testAdvance implements test.advance(seconds), which moves the test's clock forward and runs the jobs that become due.
 func testAdvance(L *lua.LState) int {
 	s := during(L, "test")
 	object := s.rehearsed(L, "test.advance")
@@ -60,7 +60,8 @@ func testAdvance(L *lua.LState) int {
 	return 0
 }
 
-// testAnswer is answer(function): it gets what the test sends.
+// testAnswer implements test.answer(function), which sets the function that receives the test's outgoing requests and
+// emails.
 func testAnswer(L *lua.LState) int {
 	s := during(L, "test")
 	s.rehearsed(L, "test.answer")
@@ -68,7 +69,7 @@ func testAnswer(L *lua.LState) int {
 	return 0
 }
 
-// rehearseMail gives a mail to the function of test.answer, as the script has given it to mail.send.
+// rehearseMail passes an email to the test.answer function, in the form that mail.send takes.
 func (s *Session) rehearseMail(L *lua.LState, m *outgoing.Mail) {
 	if s.answer == nil {
 		return
@@ -88,7 +89,7 @@ func (s *Session) rehearseMail(L *lua.LState, m *outgoing.Mail) {
 	L.Call(1, 0)
 }
 
-// rehearseRequest gives a request to the function of test.answer, and reads the answer that this gives.
+// rehearseRequest passes a request to the test.answer function and converts its result to a response.
 func (s *Session) rehearseRequest(L *lua.LState, r *outgoing.Request) outgoing.Response {
 	if s.answer == nil {
 		L.RaiseError("a test sends nothing: test.answer(function) sets what answers %s %s", r.Method, r.URL)
@@ -131,7 +132,8 @@ func (s *Session) rehearseRequest(L *lua.LState, r *outgoing.Request) outgoing.R
 	return answer
 }
 
-// rehearseSend sends what a job sends, and keeps the job if it goes on. One that fails for good fails the test.
+// rehearseSend simulates a job's request and reschedules the job if it is not finished. A permanent failure fails the
+// test.
 func (s *Session) rehearseSend(L *lua.LState, j *jobs.Job) {
 	next := j.Answered(s.now(), s.rehearseRequest(L, j.Send))
 	if next == nil {
@@ -143,7 +145,7 @@ func (s *Session) rehearseSend(L *lua.LState, j *jobs.Job) {
 	engine.Check(L, s.Object.Schedule(*next))
 }
 
-// rehearse runs a job in the test: what fails fails the test.
+// rehearse runs a job within the test. If the job fails, the test fails.
 func (s *Session) rehearse(L *lua.LState, j *jobs.Job) {
 	if j.Mail != nil {
 		s.rehearseMail(L, j.Mail)

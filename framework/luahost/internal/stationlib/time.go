@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 	"time"
-	_ "time/tzdata" // zones, for machines that have none
+	_ "time/tzdata" // for machines without a time zone database
 
 	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/ncruces/go-strftime"
@@ -15,15 +15,15 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// Seconds gives a time as scripts have it: seconds since 1970, to the microsecond.
+// Seconds returns t as scripts represent it: Unix seconds with microsecond precision.
 func Seconds(t time.Time) float64 { return float64(t.Unix()) + float64(t.Nanosecond()/1000)/1e6 }
 
 func timeNow(L *lua.LState) int {
 	return engine.Return(L, lua.LNumber(Seconds(of(L).now())))
 }
 
-// timeISO gives the text of a time, of now without one: RFC 3339 in UTC with milliseconds, so that all
-// texts have one length and sort as times.
+// timeISO implements time.iso(t), where t defaults to now. It returns RFC 3339 in UTC with milliseconds, so that all
+// results have the same length and sort chronologically.
 func timeISO(L *lua.LState) int {
 	return engine.Return(L, lua.LString(timeArg(L).UTC().Format("2006-01-02T15:04:05.000Z")))
 }
@@ -41,8 +41,8 @@ func timeArg(L *lua.LState) time.Time {
 	return t
 }
 
-// timeOf gives the time of seconds since 1970, to the microsecond. Before 1833 and from 2106 on a
-// float64 does not tell microseconds apart: there it is to the millisecond.
+// timeOf converts Unix seconds to a time, rounded to microseconds. Before 1833 and from 2106 on, a float64 cannot
+// resolve microseconds, so it rounds to milliseconds. ok is false if s is out of range.
 func timeOf(s float64) (t time.Time, ok bool) {
 	if !(s >= -62167219200 && s <= 253402300799.999) { // the years 0 to 9999
 		return t, false
@@ -56,13 +56,13 @@ func timeOf(s float64) (t time.Time, ok bool) {
 	return time.Unix(int64(whole), int64(fraction)*int64(unit)), true
 }
 
-// inRange reports whether timeOf takes the time.
+// inRange reports whether t is in the range that timeOf accepts.
 func inRange(t time.Time) bool { return t.UTC().Year() >= 0 && t.UTC().Year() <= 9999 }
 
-// zones has those that were asked for last, since reading one takes long.
-var zones, _ = lru.New[string, *time.Location](256) // which fails for no positive size
+// zones caches recently used time zones, because loading one is slow.
+var zones, _ = lru.New[string, *time.Location](256) // fails only if the size is not positive
 
-// zoneOf gives the zone of this name, UTC for nil and json.null.
+// zoneOf returns the time zone named by v, or UTC for nil and json.null.
 func zoneOf(L *lua.LState, function string, v lua.LValue) *time.Location {
 	if v == lua.LNil || v == luavalue.Null {
 		return time.UTC
@@ -73,22 +73,23 @@ func zoneOf(L *lua.LState, function string, v lua.LValue) *time.Location {
 	}
 	engine.Charge(L, 1000+len(name)/16)
 	zone, err := time.LoadLocation(name)
-	if err != nil || name == "" || name == "Local" { // which would be the machine's own
+	if err != nil || name == "" || name == "Local" { // "Local" would depend on the machine
 		L.RaiseError("%s: there is no zone '%s'; use a name such as Europe/Berlin", function, textutil.Clip(name, 64))
 	}
 	zones.Add(name, zone)
 	return zone
 }
 
-// timeFormat is format(t, layout, zone), whose layout is one of strftime.
+// timeFormat implements time.format(t, layout, zone), where layout is a strftime format.
 func timeFormat(L *lua.LState) int {
 	t, layout, zone := timeArg(L), engine.String(L, 2), zoneOf(L, "time.format", L.Get(3))
-	engine.Reserve(L, 16*len(layout)) // %+ gives 28 bytes
+	engine.Reserve(L, 16*len(layout)) // %+ expands to 28 bytes
 	engine.Charge(L, 16+2*len(layout))
 	return engine.Return(L, lua.LString(strftime.Format(layout, t.In(zone))))
 }
 
-// timeParts is parts(t, zone): what a clock and a calendar show there, with the names of Lua's os.date.
+// timeParts implements time.parts(t, zone), which returns the local date and time with the field names of Lua's
+// os.date.
 func timeParts(L *lua.LState) int {
 	t := timeArg(L).In(zoneOf(L, "time.parts", L.Get(2)))
 	return engine.Return(L, engine.Record(L, map[string]lua.LValue{
@@ -98,8 +99,7 @@ func timeParts(L *lua.LState) int {
 	}))
 }
 
-// timeFrom is from(parts). What is too large goes over into the next part, as in Lua's os.time: the 32nd of May is
-// the 1st of June.
+// timeFrom implements time.from(parts). Out-of-range parts are normalized as in Lua's os.time: May 32 becomes June 1.
 func timeFrom(L *lua.LState) int {
 	parts, given := L.CheckTable(1), map[string]int{}
 	parts.ForEach(func(key, v lua.LValue) {
@@ -132,15 +132,15 @@ func timeFrom(L *lua.LState) int {
 	return engine.Return(L, lua.LNumber(Seconds(t)))
 }
 
-// clocksShow gives the time at which the clocks of a zone show what wall shows in UTC. If they show it twice, it is
-// the first time. If they skip it, it is as much later as they are put forward.
+// clocksShow returns the instant at which the clocks in zone show wall, a wall clock time expressed in UTC. A repeated
+// time resolves to its first occurrence. A skipped time moves forward by the length of the gap.
 func clocksShow(wall time.Time, zone *time.Location) time.Time {
 	offset := func(t time.Time) time.Duration {
 		_, seconds := t.In(zone).Zone()
 		return time.Duration(seconds) * time.Second
 	}
 	const day = 24 * time.Hour
-	before, after := offset(wall.Add(-day)), offset(wall.Add(day)) // of a change near that time
+	before, after := offset(wall.Add(-day)), offset(wall.Add(day)) // offsets around a nearby clock change
 	first, second := wall.Add(-before), wall.Add(-after)
 	if offset(first) != before && offset(second) == after {
 		return second
