@@ -1,5 +1,6 @@
-// Package stdlib has the standard library of Lua 5.1, as far as scripts get it, and utf8 of Lua 5.4. The functions of
-// gopher-lua charge for nothing, and differ from Lua's in many details (DESIGN.md of luahost).
+// Package stdlib implements the subset of the Lua 5.1 standard library that scripts may use, plus utf8 from Lua 5.4. It
+// replaces the functions of gopher-lua, which do not charge for their work and differ from Lua in many details. See
+// DESIGN.md in luahost.
 package stdlib
 
 import (
@@ -13,13 +14,14 @@ import (
 
 type functions = map[string]lua.LGFunction
 
-// Libraries gives the libraries. The one without a name has the global functions.
+// Libraries returns the standard libraries. The unnamed one holds the global functions.
 func Libraries() []engine.Library {
 	base := engine.Original(lua.OpenBase)
 	return []engine.Library{
 		{Functions: functions{
 			"assert": baseAssert, "error": baseError, "getmetatable": getMetatable, "ipairs": ipairs, "next": next, "pairs": pairs,
-			"pcall": pcall, "rawequal": base["rawequal"], "rawget": base["rawget"], "rawset": rawSet, "select": baseSelect, "setmetatable": setMetatable,
+			"pcall": pcall, "rawequal": base["rawequal"], "rawget": base["rawget"], "rawset": rawSet,
+			"select": baseSelect, "setmetatable": setMetatable,
 			"tonumber": toNumber, "tostring": toString, "type": base["type"], "unpack": unpack, "xpcall": xpcall,
 		}, Values: map[string]lua.LValue{"_VERSION": lua.LString("Lua 5.1")}},
 		{Name: "string", Functions: functions{
@@ -30,7 +32,11 @@ func Libraries() []engine.Library {
 		{Name: "table", Functions: functions{
 			"concat": tableConcat, "getn": tableLength, "insert": tableInsert, "maxn": tableMaxn, "remove": tableRemove, "sort": tableSort,
 		}},
-		{Name: "math", Functions: mathFunctions(), Values: map[string]lua.LValue{"huge": lua.LNumber(math.Inf(1)), "pi": lua.LNumber(math.Pi)}},
+		{
+			Name:      "math",
+			Functions: mathFunctions(),
+			Values:    map[string]lua.LValue{"huge": lua.LNumber(math.Inf(1)), "pi": lua.LNumber(math.Pi)},
+		},
 		{Name: "utf8", Functions: utf8Functions(), Values: map[string]lua.LValue{"charpattern": lua.LString(charPattern)}},
 		{Name: "coroutine", Functions: engine.Coroutines()},
 	}
@@ -67,7 +73,7 @@ func xpcall(L *lua.LState) int {
 	return L.GetTop()
 }
 
-// baseError is error(message, level). The library's own puts the line of level 1 in front also for level 2.
+// baseError implements error(message, level). The gopher-lua version reports the line of level 1 even for level 2.
 func baseError(L *lua.LState) int {
 	v, level := L.CheckAny(1), engine.OptInt(L, 2, 1)
 	if lua.LVCanConvToString(v) && level > 0 {
@@ -87,7 +93,7 @@ func getMetatable(L *lua.LState) int {
 	return engine.Return(L, L.GetMetatable(v))
 }
 
-// setMetatable takes tables only: that of another type would hold for all its values.
+// setMetatable accepts only tables, because the metatable of any other type applies to all values of that type.
 func setMetatable(L *lua.LState) int {
 	t := L.CheckTable(1)
 	L.CheckTypes(2, lua.LTNil, lua.LTTable)
@@ -107,7 +113,7 @@ func rawSet(L *lua.LState) int {
 	return 1
 }
 
-// toNumber is tonumber(v, base). With another base than 10 a number is read by its digits.
+// toNumber implements tonumber(v, base). If base is not 10, a number argument is parsed as a string of digits.
 func toNumber(L *lua.LState) int {
 	v, base := L.CheckAny(1), engine.OptInt(L, 2, 10)
 	f, ok := 0.0, false
@@ -127,7 +133,7 @@ func toNumber(L *lua.LState) int {
 
 func toString(L *lua.LState) int { return engine.Return(L, TextOf(L, L.CheckAny(1))) }
 
-// TextOf gives the text of any value, or what its __tostring returns.
+// TextOf converts any value to a string, or returns the result of its __tostring metamethod.
 func TextOf(L *lua.LState, v lua.LValue) lua.LValue {
 	if n, ok := v.(lua.LNumber); ok {
 		return lua.LString(luavalue.NumberText(float64(n)))
@@ -135,7 +141,7 @@ func TextOf(L *lua.LState, v lua.LValue) lua.LValue {
 	return L.ToStringMeta(v)
 }
 
-// baseAssert is assert, whose message may be a number.
+// baseAssert implements assert. The message may be a number.
 func baseAssert(L *lua.LState) int {
 	if !lua.LVAsBool(L.Get(1)) {
 		L.RaiseError("%s", engine.OptString(L, 2, "assertion failed!"))
@@ -143,7 +149,7 @@ func baseAssert(L *lua.LState) int {
 	return L.GetTop()
 }
 
-// baseSelect is select(n, ...): the arguments from the nth on, or for "#" their number.
+// baseSelect implements select(n, ...). It returns the arguments from the nth on, or their count if n is "#".
 func baseSelect(L *lua.LState) int {
 	last := L.GetTop() - 1
 	if L.Get(1) == lua.LString("#") {

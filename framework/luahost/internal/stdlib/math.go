@@ -10,7 +10,8 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// mathFunctions are those of the library, but for texts, which it reads as Go does, and random numbers.
+// mathFunctions returns gopher-lua's math functions, with string arguments converted by Lua's rules instead of Go's,
+// and with the random functions replaced.
 func mathFunctions() functions {
 	all := engine.Original(lua.OpenMath)
 	for name, fn := range all {
@@ -28,8 +29,8 @@ func mathFunctions() functions {
 	return all
 }
 
-// mathRandom draws from the process's source, or, after math.randomseed and
-// until the call ends, from one of the VM's own.
+// mathRandom implements math.random. It uses the process's source, or the VM's own from math.randomseed until the call
+// ends.
 func mathRandom(L *lua.LState) int {
 	vm := engine.Of(L)
 	float, intn := rand.Float64, rand.Int64N
@@ -54,8 +55,8 @@ func mathRandomSeed(L *lua.LState) int {
 	return 0
 }
 
-// Arithmetic are the metamethods of texts: the library asks for them before it reads a text as a number itself.
-// It would charge nothing for one of megabytes, and read others than tonumber does.
+// Arithmetic returns the arithmetic metamethods of strings, which gopher-lua tries before its own conversion. That
+// conversion charges nothing, even for megabytes, and accepts different strings than tonumber.
 func Arithmetic() map[string]lua.LGFunction {
 	return functions{
 		"__unm": negate,
@@ -68,7 +69,7 @@ func Arithmetic() map[string]lua.LGFunction {
 	}
 }
 
-// operation is `a OP b` where the first that has a metamethod is a text.
+// operation returns the metamethod for `a OP b`, which runs when the first operand with a metamethod is a string.
 func operation(event string, of func(a, b float64) float64) lua.LGFunction {
 	return func(L *lua.LState) int {
 		a, b := L.Get(1), L.Get(2)
@@ -93,7 +94,7 @@ func operation(event string, of func(a, b float64) float64) lua.LGFunction {
 	}
 }
 
-// negate is `-s`.
+// negate implements `-s` for a string s.
 func negate(L *lua.LState) int {
 	n, ok := engine.Number(L, L.Get(1))
 	if !ok {
@@ -102,7 +103,7 @@ func negate(L *lua.LState) int {
 	return engine.Return(L, lua.LNumber(-n))
 }
 
-// modulo is Lua's: the result has the sign of b.
+// modulo implements Lua's % operator: the result has the sign of b.
 func modulo(a, b float64) float64 {
 	m := math.Mod(a, b)
 	if b > 0 && m < 0 || b < 0 && m > 0 {

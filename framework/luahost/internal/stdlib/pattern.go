@@ -10,53 +10,53 @@ import (
 )
 
 const (
-	// maxCaptures is how many captures a pattern may have, as in Lua 5.1.
+	// maxCaptures is the maximum number of captures in a pattern, as in Lua 5.1.
 	maxCaptures = 32
-	// maxPatternDepth is how deep a match may recurse, once for each quantifier, as in Lua 5.2. It bounds the Go
-	// stack that a pattern can take.
+	// maxPatternDepth limits the recursion depth of a match, as in Lua 5.2, and thus its use of the Go stack. Each
+	// quantifier adds one level.
 	maxPatternDepth = 200
 )
 
-// A piece of a pattern is a byte of a set, as often as its quantifier says, or something that has none.
+// A piece is one item of a pattern: a byte set with an optional quantifier, or a special item such as a capture.
 type piece struct {
-	kind       byte // as the pattern writes it: ( and ) of a capture, @ for (), 1 for %1, b, f, $; 0 is a byte of the set
+	kind       byte // '(' or ')' for a capture, '@' for (), '1' for %1, 'b', 'f', '$', or 0 for a byte set
 	quantifier byte // * + - or ?, 0 for none
-	capture    byte // its number, from 0
-	end        byte // of %b; what it begins with is in the set
+	capture    byte // zero-based capture index
+	end        byte // closing byte of %b; the opening byte is in set
 	set        *set
 }
 
-// pattern is a pattern that was read.
+// pattern is a parsed pattern.
 type pattern struct {
 	pieces   []piece
 	anchored bool
 	captures int
 }
 
-// matcher matches one pattern against one string. Each of its steps is one of the call's, so that no pattern runs
-// outside of the meter.
+// matcher matches one pattern against one string. Its steps are charged to the call, so no pattern can evade the
+// limits.
 //
-// A pattern has no alternatives, hence whoever gets to a piece has passed all captures before it on the same way:
-// backtracking need not take them back.
+// Patterns have no alternation, so every path to a piece passes through all earlier captures. Backtracking therefore
+// does not need to undo captures.
 type matcher struct {
 	pattern
 	L       *lua.LState
 	text    string
-	steps   int                                   // made and not charged yet
-	capture [maxCaptures]struct{ start, end int } // the end is -1 for a position
+	steps   int                                   // steps not charged yet
+	capture [maxCaptures]struct{ start, end int } // end is -1 for a position capture
 }
 
 func newMatcher(L *lua.LState, text, pattern string) matcher {
 	return matcher{pattern: readPattern(L, pattern), L: L, text: text}
 }
 
-// readPattern raises where the text is no pattern.
+// readPattern parses a pattern. It raises an error if the pattern is malformed.
 func readPattern(L *lua.LState, text string) (p pattern) {
 	engine.Charge(L, len(text)/8)
 	engine.Reserve(L, 16*len(text))
 	text, p.anchored = strings.CutPrefix(text, "^")
 	p.pieces = make([]piece, 0, min(len(text), 16))
-	var open []byte // captures
+	var open []byte // indexes of unclosed captures
 	for text != "" {
 		c := text[0]
 		text = text[1:]
@@ -99,8 +99,8 @@ func readPattern(L *lua.LState, text string) (p pattern) {
 	return p
 }
 
-// escape reads what stands behind a %, and gives the rest of the pattern. captures have begun before it, and those in
-// open have not ended.
+// escape parses the item after a % and returns it with the rest of the pattern. captures is the number of captures
+// started so far, and open lists those not yet closed.
 func escape(L *lua.LState, text string, captures int, open []byte) (next piece, rest string) {
 	if text == "" {
 		L.RaiseError("%s", "malformed pattern (ends with '%')")
@@ -130,7 +130,7 @@ func escape(L *lua.LState, text string, captures int, open []byte) (next piece, 
 	return piece{set: classes[c]}, text
 }
 
-// next finds the first match that begins at from or later. An anchored pattern matches at from or nowhere.
+// next finds the first match that starts at or after from. An anchored pattern matches only at from.
 func (m *matcher) next(from int) (start, end int, ok bool) {
 	end = -1
 	for start = from; start <= len(m.text); start++ {
@@ -142,7 +142,7 @@ func (m *matcher) next(from int) (start, end int, ok bool) {
 	return start, end, end >= 0
 }
 
-// step counts n steps, and charges for them from time to time.
+// step counts n steps and charges for them in batches.
 func (m *matcher) step(n int) {
 	if m.steps += n; m.steps >= 64 {
 		m.settle()
@@ -156,7 +156,7 @@ func (m *matcher) settle() {
 	engine.Charge(m.L, n)
 }
 
-// match matches the pieces from number i on at index s of the text. It gives where the match ends, -1 if there is none.
+// match matches the pieces from index i on, starting at offset s of the text. It returns the end of the match, or -1.
 func (m *matcher) match(s, i, depth int) int {
 	for ; i < len(m.pieces) && s >= 0; i++ {
 		m.step(1)
@@ -193,7 +193,7 @@ func (m *matcher) match(s, i, depth int) int {
 	return s
 }
 
-// at gives a byte of the text, zero before and behind it.
+// at returns the byte at offset s, or 0 if s is outside the text.
 func (m *matcher) at(s int) byte {
 	if s < 0 || s >= len(m.text) {
 		return 0
@@ -201,7 +201,7 @@ func (m *matcher) at(s int) byte {
 	return m.text[s]
 }
 
-// repeated matches piece i as often as it can, or for - as seldom, so that the rest matches as well.
+// repeated matches piece i and the rest of the pattern. It repeats the piece greedily, or lazily for the - quantifier.
 func (m *matcher) repeated(s, i, depth int) int {
 	if depth == maxPatternDepth {
 		m.L.RaiseError("pattern too complex")
@@ -237,7 +237,7 @@ func (m *matcher) repeated(s, i, depth int) int {
 	return -1
 }
 
-// balanced gives where the balanced text at s ends, as %b has it.
+// balanced implements %b. It returns the end of the balanced text that starts at s, or -1.
 func (m *matcher) balanced(s int, b *piece) int {
 	if s == len(m.text) || !b.set.has(m.text[s]) {
 		return -1
@@ -256,7 +256,7 @@ func (m *matcher) balanced(s int, b *piece) int {
 	return -1
 }
 
-// again matches what a capture took. A position took nothing that could match.
+// again matches a backreference. A reference to a position capture never matches.
 func (m *matcher) again(s int, capture byte) int {
 	c := m.capture[capture]
 	if c.end < 0 {
@@ -269,7 +269,7 @@ func (m *matcher) again(s int, capture byte) int {
 	return s + c.end - c.start
 }
 
-// set has a bit for each byte that is in it.
+// set is a bitmap of byte values.
 type set [4]uint64
 
 func (s *set) has(c byte) bool { return s[c>>6]&(1<<(c&63)) != 0 }
@@ -277,7 +277,7 @@ func (s *set) add(c byte)      { s[c>>6] |= 1 << (c & 63) }
 
 var (
 	anyByte = set{^uint64(0), ^uint64(0), ^uint64(0), ^uint64(0)}
-	only    = func() (t [256]set) { // each with one byte
+	only    = func() (t [256]set) { // only[c] contains just c
 		for c := range t {
 			t[c].add(byte(c))
 		}
@@ -285,11 +285,11 @@ var (
 	}()
 )
 
-// readSet reads the set behind a [, and gives the rest of the pattern.
+// readSet parses the set after a [ and returns it with the rest of the pattern.
 func readSet(L *lua.LState, pattern string) (*set, string) {
 	pattern, negated := strings.CutPrefix(pattern, "^")
 	end := 0
-	for end == 0 || end < len(pattern) && pattern[end] != ']' { // which may be the first in the set
+	for end == 0 || end < len(pattern) && pattern[end] != ']' { // a leading ] is a member of the set
 		if end < len(pattern) && pattern[end] == '%' {
 			end++
 		}
@@ -325,8 +325,8 @@ func readSet(L *lua.LState, pattern string) (*set, string) {
 
 func isDigit(c byte) bool { return c >= '0' && c <= '9' }
 
-// classes has the bytes of classes such as %a, those of C's ASCII; a capital is the complement. What names no class
-// stands for itself.
+// classes maps the letter of a class such as %a to its bytes, using C's ASCII definitions. An uppercase letter is the
+// complement. Any other byte matches itself.
 var classes = func() (all [256]*set) {
 	for c := range all {
 		all[c] = &only[c]

@@ -9,8 +9,8 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// searched reads the arguments of find and match: text, pattern, and where in the text the search
-// begins, from 0. A start behind the end finds nothing.
+// searched returns the arguments of find and match: the text, the pattern and the zero-based start offset. A start past
+// the end matches nothing.
 func searched(L *lua.LState) (s, pattern string, from int) {
 	s, pattern = engine.String(L, 1), engine.String(L, 2)
 	return s, pattern, max(fromEnd(engine.OptInt(L, 3, 1), len(s)), 1) - 1
@@ -37,7 +37,8 @@ func stringFind(L *lua.LState) int {
 	return n
 }
 
-// indexFrom finds sub in s from an index on. It looks at the meter on its way.
+// indexFrom returns the first index of sub in s at or after from, or -1. It searches in chunks so that limits are
+// checked.
 func indexFrom(L *lua.LState, s, sub string, from int) int {
 	engine.Charge(L, len(sub)/16)
 	piece := max(64<<10, len(sub))
@@ -61,12 +62,12 @@ func stringMatch(L *lua.LState) int {
 	return m.push(start, end)
 }
 
-// stringGmatch gives an iterator that finds each match when it is asked for. Text and pattern are its
-// upvalues, so that whoever weighs the VM's values finds them; beside them it has a number.
+// stringGmatch returns an iterator that finds matches lazily. The text and pattern are stored as its upvalues so that
+// memory accounting finds them. Its only other state is an offset.
 func stringGmatch(L *lua.LState) int {
 	s, pattern := engine.String(L, 1), engine.String(L, 2)
 	short := readPattern(L, pattern)
-	if len(pattern) > 32 { // is read each time: who weighs the VM's values does not see it
+	if len(pattern) > 32 { // parse long patterns each time: memory accounting cannot see the parsed form
 		short.pieces = nil
 	}
 	engine.Reserve(L, 512) // the iterator
@@ -96,7 +97,7 @@ func (m *matcher) push(start, end int) int {
 	return n
 }
 
-// captured gives a capture: a part of the text, or a position. Without any, the first is the whole match.
+// captured returns capture i, a substring or a position. If the pattern has no captures, capture 0 is the whole match.
 func (m *matcher) captured(i, start, end int) lua.LValue {
 	if i < m.captures {
 		c := m.capture[i]
@@ -108,7 +109,7 @@ func (m *matcher) captured(i, start, end int) lua.LValue {
 	return part(m.L, m.text, start, end)
 }
 
-// stringGsub replaces matches. What is not replaced is copied once.
+// stringGsub implements string.gsub. It copies unchanged text only once.
 func stringGsub(L *lua.LState) int {
 	s, pattern, by := engine.String(L, 1), engine.String(L, 2), L.Get(3)
 	switch by.(type) {
@@ -146,7 +147,8 @@ func stringGsub(L *lua.LState) int {
 	return engine.Return(L, out.Value(), lua.LNumber(count))
 }
 
-// replacement gives what a text, a table or a function has in place of a match; nil and false leave it as it is.
+// replacement returns the replacement for a match from by, which is a string, table or function. A result of nil or
+// false leaves the match unchanged.
 func (m *matcher) replacement(by lua.LValue, start, end int) lua.LValue {
 	switch by := by.(type) {
 	case lua.LString:
@@ -165,8 +167,8 @@ func (m *matcher) replacement(by lua.LValue, start, end int) lua.LValue {
 	return v
 }
 
-// expand gives a template's text: %0 is the match, %1 to %9 are its captures, %% is a %, and any other
-// % stands for itself.
+// expand expands a replacement string: %0 is the match, %1 to %9 are captures, %% is a percent sign, and any other % is
+// literal.
 func (m *matcher) expand(template string, start, end int) lua.LValue {
 	out := engine.Output{L: m.L}
 	for {

@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// part gives s[i:j] as a value of its own: were it a view of s, one byte would keep all of s in memory, which
-// nobody sees who weighs a script's values.
+// part returns a copy of s[i:j]. A one-byte substring would otherwise keep all of s alive, hidden from memory
+// accounting.
 func part(L *lua.LState, s string, i, j int) lua.LValue {
 	if i >= j {
 		return lua.LString("")
@@ -41,7 +41,7 @@ func stringByte(L *lua.LState) int {
 	return max(last-first+1, 0)
 }
 
-// fromEnd reads an index of a text; a negative one counts from the end.
+// fromEnd resolves a string index. A negative index counts from the end.
 func fromEnd(i, size int) int {
 	if i < 0 {
 		return max(i+size+1, 0)
@@ -74,7 +74,7 @@ func stringReverse(L *lua.LState) int {
 	return engine.Return(L, lua.LString(b))
 }
 
-// inCase gives string.lower and string.upper. They know all of Unicode; bytes that are no UTF-8 stay as they are.
+// inCase builds string.lower and string.upper. They support all of Unicode and leave invalid UTF-8 unchanged.
 func inCase(convert func(string) string) lua.LGFunction {
 	return func(L *lua.LState) int {
 		s, out := engine.String(L, 1), engine.Output{L: L}
@@ -95,15 +95,15 @@ var stringLower, stringUpper = inCase(strings.ToLower), inCase(strings.ToUpper)
 
 func stringRep(L *lua.LState) int {
 	s, n := engine.String(L, 1), engine.Float(L, 2)
-	if s == "" || !(n > 0) { // also for a NaN
+	if s == "" || !(n > 0) { // also true for NaN
 		return engine.Return(L, lua.LString(""))
 	}
-	engine.Reserve(L, int(min(math.Floor(n)*float64(len(s)), 1<<50))) // more than there is ends the call
+	engine.Reserve(L, int(min(math.Floor(n)*float64(len(s)), 1<<50))) // ends the call if the result is too large
 	return engine.Return(L, lua.LString(strings.Repeat(s, int(n))))
 }
 
-// stringFormat is Lua's: the library's own hands the format to Go, whose verbs
-// and error texts are others and show addresses.
+// stringFormat implements string.format. The gopher-lua version passes the format to Go's fmt, which has different
+// verbs and error messages and can reveal addresses.
 func stringFormat(L *lua.LState) int {
 	format := engine.String(L, 1)
 	out := engine.Output{L: L}
@@ -128,7 +128,7 @@ func stringFormat(L *lua.LState) int {
 	return engine.Return(L, out.Value())
 }
 
-// formatSpec gives flags, width, precision and verb at the front of s.
+// formatSpec returns the flags, width, precision and verb at the start of s.
 func formatSpec(L *lua.LState, s string) string {
 	i := 0
 	skip := func(set string, limit int) {
@@ -151,7 +151,7 @@ func formatSpec(L *lua.LState, s string) string {
 func formatOne(L *lua.LState, out *engine.Output, flags string, verb byte, arg int) {
 	switch verb {
 	case 's':
-		if _, ok := luavalue.Secret(L.Get(arg)); ok { // its name would be sent in place of the secret
+		if _, ok := luavalue.Secret(L.Get(arg)); ok { // formatting would send the name instead of the secret
 			L.ArgError(arg, "a secret is joined to a text with ..")
 		}
 		text := luavalue.Text(TextOf(L, L.CheckAny(arg)))
@@ -184,7 +184,7 @@ func formatOne(L *lua.LState, out *engine.Output, flags string, verb byte, arg i
 	}
 }
 
-// largeWhole reads a text of digits that a float64 would change: somebody's id.
+// largeWhole parses an integer string, typically an ID, that is long enough to lose precision as a float64.
 func largeWhole(v lua.LValue) (n int64, ok bool) {
 	s, ok := v.(lua.LString)
 	if !ok || len(s) < len("9007199254740993") || len(s) > len("-9223372036854775808") {
@@ -194,5 +194,5 @@ func largeWhole(v lua.LValue) (n int64, ok bool) {
 	return n, err == nil
 }
 
-// quoted are the bytes that %q escapes, so that Lua reads them back.
+// quoted escapes a string for %q, so that Lua can read it back.
 var quoted = strings.NewReplacer(`"`, `\"`, `\`, `\\`, "\n", "\\\n", "\r", `\r`, "\x00", `\000`)

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/luavalue"
 )
 
-// tableMaxn gives the greatest key that is a number above 0, as in Lua 5.1.
+// tableMaxn returns the largest positive numeric key, as in Lua 5.1.
 func tableMaxn(L *lua.LState) int {
 	greatest := lua.LNumber(0)
 	L.CheckTable(1).ForEach(func(k, _ lua.LValue) {
@@ -46,8 +46,8 @@ func tableInsert(L *lua.LState) int {
 	return 0
 }
 
-// tableRemove removes an item, the last one without a position, and gives it. A position outside of 1
-// to #t removes nothing and gives nil.
+// tableRemove removes and returns an item, by default the last. If the position is outside 1 to #t, it removes nothing
+// and returns nil.
 func tableRemove(L *lua.LState) int {
 	t := engine.Writable(L)
 	n := engine.Len(L, t)
@@ -65,13 +65,13 @@ func unpack(L *lua.LState) int {
 	base := L.GetTop()
 	for i := first; i <= last; i++ {
 		engine.Charge(L, 1)
-		L.Push(t.RawGet(lua.LNumber(i))) // which ends the call where the stack is full
+		L.Push(t.RawGet(lua.LNumber(i))) // ends the call if the stack is full
 	}
 	return L.GetTop() - base
 }
 
-// tableConcat counts the string's bytes, then builds it at once. The library's own puts every part on
-// the stack, which ends at 65,536 values.
+// tableConcat computes the size of the result and then builds it in one allocation. The gopher-lua version pushes every
+// part on the stack, which is limited to 65,536 values.
 func tableConcat(L *lua.LState) int {
 	t, sep := L.CheckTable(1), engine.OptString(L, 2, "")
 	first, last := engine.OptInt(L, 3, 1), engine.OptInt(L, 4, engine.Len(L, t))
@@ -97,8 +97,8 @@ func tableConcat(L *lua.LState) int {
 	return engine.Return(L, lua.LString(b.String()))
 }
 
-// tableSort sorts a copy, and puts it back when it is done: what an order function does to the table meanwhile,
-// and an error in it, leave no half-sorted table. An order that contradicts itself gives some order.
+// tableSort sorts a copy and then writes it back, so a comparison function that fails or modifies the table cannot
+// leave it half sorted. An inconsistent comparison function yields an unspecified order.
 func tableSort(L *lua.LState) int {
 	t := engine.Writable(L)
 	less := lessThan
@@ -122,7 +122,7 @@ func tableSort(L *lua.LState) int {
 		if less(L, a, b) {
 			return -1
 		}
-		return 1 // of which slices asks only whether it is negative
+		return 1 // SortFunc only checks whether the result is negative
 	})
 	for i, v := range sorted {
 		t.RawSetInt(i+1, v)
@@ -130,7 +130,7 @@ func tableSort(L *lua.LState) int {
 	return 0
 }
 
-// lessThan is the operator <, and charges for the texts that it compares.
+// lessThan implements the < operator and charges for string comparisons.
 func lessThan(L *lua.LState, a, b lua.LValue) bool {
 	if a, ok := a.(lua.LString); ok {
 		engine.Charge(L, len(a)/64)

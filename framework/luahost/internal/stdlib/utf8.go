@@ -10,15 +10,17 @@ import (
 	"github.com/dbbasic/station/framework/luahost/internal/engine"
 )
 
-// utf8Functions are those of Lua 5.4, whose positions are bytes, sub, which counts characters, key and normalize.
+// utf8Functions returns the utf8 functions of Lua 5.4, which use byte positions, plus key, normalize and sub, which
+// counts characters.
 func utf8Functions() functions {
 	return functions{
-		"char": utf8Char, "codepoint": utf8Codepoint, "codes": utf8Codes, "len": utf8Len, "offset": utf8Offset, "sub": utf8Sub, "key": utf8Key,
+		"char": utf8Char, "codepoint": utf8Codepoint, "codes": utf8Codes, "len": utf8Len,
+		"offset": utf8Offset, "sub": utf8Sub, "key": utf8Key,
 		"normalize": utf8Normalize,
 	}
 }
 
-// charPattern matches one character of a text in UTF-8.
+// charPattern matches one UTF-8 character.
 const charPattern = "[\x00-\x7F\xC2-\xF4][\x80-\xBF]*"
 
 func utf8Char(L *lua.LState) int {
@@ -31,11 +33,11 @@ func utf8Char(L *lua.LState) int {
 		}
 		b = utf8.AppendRune(b, rune(r))
 	}
-	engine.Reserve(L, len(b)) // the stack bounds it
+	engine.Reserve(L, len(b)) // bounded by the stack size
 	return engine.Return(L, lua.LString(b))
 }
 
-// decodeAt gives the character at an index, and how long it is; it raises where there is none.
+// decodeAt returns the code point at a byte offset and its size. It raises an error for invalid UTF-8.
 func decodeAt(L *lua.LState, s string, at int) (lua.LNumber, int) {
 	r, size := utf8.DecodeRuneInString(s[at:])
 	if r == utf8.RuneError && size == 1 {
@@ -44,7 +46,7 @@ func decodeAt(L *lua.LState, s string, at int) (lua.LNumber, int) {
 	return lua.LNumber(r), size
 }
 
-// utf8Codepoint is codepoint(s, i, j): the characters that begin from byte i to byte j.
+// utf8Codepoint implements utf8.codepoint(s, i, j), which returns the code points that start between bytes i and j.
 func utf8Codepoint(L *lua.LState) int {
 	s := engine.String(L, 1)
 	first := fromEnd(engine.OptInt(L, 2, 1), len(s))
@@ -62,7 +64,7 @@ func utf8Codepoint(L *lua.LState) int {
 	return L.GetTop() - base
 }
 
-// utf8Codes gives an iterator of the positions and characters.
+// utf8Codes returns an iterator over byte positions and code points.
 func utf8Codes(L *lua.LState) int {
 	return engine.Return(L, codesFunction, lua.LString(engine.String(L, 1)), lua.LNumber(0))
 }
@@ -80,7 +82,8 @@ var codesFunction = &lua.LFunction{IsG: true, GFunction: func(L *lua.LState) int
 	return engine.Return(L, lua.LNumber(at+1), r)
 }}
 
-// utf8Len is len(s, i, j): how many characters begin from byte i to byte j, or nil and the first byte that is none.
+// utf8Len implements utf8.len(s, i, j). It returns the number of characters that start between bytes i and j, or nil
+// and the position of the first invalid byte.
 func utf8Len(L *lua.LState) int {
 	s := engine.String(L, 1)
 	first, last := fromEnd(engine.OptInt(L, 2, 1), len(s)), fromEnd(engine.OptInt(L, 3, -1), len(s))
@@ -102,7 +105,8 @@ func utf8Len(L *lua.LState) int {
 	return engine.Return(L, lua.LNumber(n))
 }
 
-// utf8Offset is offset(s, n, i): the byte where the nth character from byte i on begins, nil if there is none.
+// utf8Offset implements utf8.offset(s, n, i). It returns the byte position of the nth character counting from byte i,
+// or nil.
 func utf8Offset(L *lua.LState) int {
 	s, n := engine.String(L, 1), engine.Int(L, 2)
 	begins := func(at int) bool { return at == 0 || at >= len(s) || utf8.RuneStart(s[at]) }
@@ -119,11 +123,11 @@ func utf8Offset(L *lua.LState) int {
 	}
 	at, step := from, 1
 	if n > 0 {
-		n-- // the first one begins here
+		n-- // the first character starts here
 	} else {
 		step = -1
 	}
-	for !begins(at) { // only where n is 0
+	for !begins(at) { // only if n is 0
 		at--
 	}
 	for ; n != 0 && at+step >= 0 && at+step <= len(s); n -= step {
@@ -138,7 +142,7 @@ func utf8Offset(L *lua.LState) int {
 	return engine.Return(L, lua.LNumber(at+1))
 }
 
-// utf8Sub is string.sub for characters. A byte that is no UTF-8 counts as one.
+// utf8Sub is like string.sub, but counts characters. An invalid byte counts as one character.
 func utf8Sub(L *lua.LState) int {
 	s := engine.String(L, 1)
 	engine.Charge(L, len(s)/8)
@@ -153,12 +157,12 @@ func utf8Sub(L *lua.LState) int {
 }
 
 const (
-	maxName    = 100 // characters of a name that has a key
-	maxNameKey = 400 // bytes of the key: a few characters become many, and keys of the state have a limit
+	maxName    = 100 // characters in the argument of utf8.key
+	maxNameKey = 400 // bytes in its result: some characters expand a lot, and state keys have a size limit
 )
 
-// utf8Key is key(name): what names have in common that look the same, as RFC 8266 has it for nicknames; nil for a text that
-// is no name, since it is empty, too long or has characters that nobody sees.
+// utf8Key implements utf8.key(name). It returns a comparison key that is equal for names that look the same, following
+// the nickname profile of RFC 8266. It returns nil if the name is empty, too long or contains invisible characters.
 func utf8Key(L *lua.LState) int {
 	name := engine.String(L, 1)
 	engine.Charge(L, 16+min(len(name), 4*maxName)*8)
@@ -181,7 +185,7 @@ func utf8Normalize(L *lua.LState) int {
 	return engine.Return(L, lua.LString(norm.NFC.String(s)))
 }
 
-// bytesOf gives how many bytes the first n characters have.
+// bytesOf returns the size in bytes of the first n characters of s.
 func bytesOf(s string, n int) int {
 	for at := range s {
 		if n == 0 {
