@@ -14,13 +14,14 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// ErrorPage gives the template in `object.error_page`, which is the page of all errors at the object's site; empty without one.
+// ErrorPage returns the template in `object.error_page`, which is used for all errors on the object's site, or "" if
+// there is none.
 func (vm *VM) ErrorPage() string {
 	text, _ := vm.object().RawGetString("error_page").(lua.LString)
 	return string(text)
 }
 
-// checkErrorPage says why a script may not be saved: nobody could read its `object.error_page`. Errors: errs.Source.
+// checkErrorPage returns errs.Source if `object.error_page` is set but cannot be displayed.
 func (vm *VM) checkErrorPage() error {
 	wrong := func(format string, args ...any) error {
 		return compile.Error(vm.program.file, vm.program.lastLine(setsErrorPage), fmt.Sprintf(format, args...))
@@ -28,11 +29,11 @@ func (vm *VM) checkErrorPage() error {
 	v := vm.object().RawGetString("error_page")
 	text, isText := v.(lua.LString)
 	switch {
-	case v == lua.LNil && vm.fresh.RawGetString("error_page") != lua.LNil: // object is another table now
+	case v == lua.LNil && vm.fresh.RawGetString("error_page") != lua.LNil: // the script replaced the object table
 		return wrong("a later `object = …` loses the `object.error_page`; write it below that table")
 	case v == lua.LNil:
 		return nil
-	case !isText || !strings.Contains(string(text), "<"): // such as the name of the file
+	case !isText || !strings.Contains(string(text), "<"): // probably a file name
 		return wrong("`object.error_page` has %s, which is no page; write `object.error_page = embed \"error.html\"`", luavalue.Shown(v))
 	}
 	if _, err := FillErrorPage(string(text), nil, vm.session.Limits); err != nil {
@@ -41,8 +42,8 @@ func (vm *VM) checkErrorPage() error {
 	return nil
 }
 
-// FillErrorPage fills a template as html.render does, under the limits of a call. Errors: errs.Script, errs.Limit, errs.Timeout; errs.Busy
-// (station_memory).
+// FillErrorPage renders a template as html.render does, under the limits of a call. Errors: errs.Script, errs.Limit,
+// errs.Timeout, errs.Busy (station_memory).
 func FillErrorPage(template string, values []model.Field, limits Limits) ([]byte, error) {
 	vm := engine.New(environment(), limits.Limits)
 	defer vm.Close()

@@ -18,8 +18,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// find gives the function that answers a request, and whether the payload may name an action instead. Without either, at
-// is what else is known of the path. A function that is named like a method costs no look at the routes.
+// find returns the function that handles a request, and reports whether the payload may select an action instead. It
+// consults the routes, and sets at, only if neither a global method function nor an action applies.
 func (vm *VM) find(c *model.Call) (fn *lua.LFunction, acts bool, at routes.Match) {
 	if c.Route == "" || c.Route == "/" {
 		fn, acts = vm.handlers[c.Method], c.Method == "POST" && len(vm.actions) > 0
@@ -33,18 +33,18 @@ func (vm *VM) find(c *model.Call) (fn *lua.LFunction, acts bool, at routes.Match
 	return fn, acts, at
 }
 
-// lets reports whether a visitor may make a call. The kernel has asked that before, but of the version before this one if the
-// script was saved while the call waited.
+// lets reports whether a visitor may make the call. The kernel has already checked this, but against the previous
+// version if the script was saved while the call was queued.
 func (vm *VM) lets(c *model.Call) bool {
 	if vm.public == nil {
-		if vm.public, _ = vm.Access(); vm.public == nil { // if it has no meaning, publish says so
+		if vm.public, _ = vm.Access(); vm.public == nil { // an invalid value is reported when the script is saved
 			vm.public = routes.Access{}
 		}
 	}
 	return vm.session.Routes.Allows(c.Method, cmp.Or(c.Route, "/"), vm.public)
 }
 
-// handler gives what `route` got for a pattern; LNil if that is none.
+// handler returns the handler that `route` registered for pattern, or LNil.
 func (vm *VM) handler(pattern string) lua.LValue {
 	if vm.session.Handlers == nil {
 		return lua.LNil
@@ -52,7 +52,7 @@ func (vm *VM) handler(pattern string) lua.LValue {
 	return vm.session.Handlers.RawGetString(pattern)
 }
 
-// withoutScript answers a request for which no function runs.
+// withoutScript responds to a request for which no Lua function runs.
 func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error) {
 	if at.Moved != "" {
 		to := at.Moved
@@ -72,7 +72,7 @@ func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error
 	case c.Method != "OPTIONS":
 		return model.Result{}, vm.notAllowed(c, methods)
 	}
-	if access, err := vm.Access(); err == nil && !c.Caller.Has(id.RoleOperator) { // who learns of public methods alone
+	if access, err := vm.Access(); err == nil && !c.Caller.Has(id.RoleOperator) { // non-operators see only public methods
 		if public := vm.session.Routes.Methods(path, access); len(public) > 0 {
 			methods = public
 		}
@@ -80,13 +80,13 @@ func (vm *VM) withoutScript(c *model.Call, at routes.Match) (model.Result, error
 	return model.Result{Status: http.StatusNoContent, Header: []model.Field{{Name: "Allow", Value: strings.Join(methods, ", ")}}}, nil
 }
 
-// Methods gives the HTTP methods that the object answers at "/", in a fixed order.
+// Methods returns the HTTP methods that the object handles at "/", in a fixed order.
 func (vm *VM) Methods() []string { return vm.methods("/") }
 
 func (vm *VM) methods(path string) []string {
 	list := vm.session.Routes.Methods(path, routes.Public)
 	if list == nil && path == "/" && len(vm.session.Routes.Patterns) == 0 {
-		return []string{"OPTIONS"} // of a script that answers nothing
+		return []string{"OPTIONS"} // the script has no handlers
 	}
 	return list
 }
@@ -99,7 +99,8 @@ func (vm *VM) notAllowed(c *model.Call, methods []string) *errs.Error {
 	if !slices.Contains(routes.Methods, method) {
 		method = "this method"
 	}
-	e := errs.New(errs.MethodNotAllowed, "", "%s does not answer %s; it answers %s.%s", what, method, strings.Join(methods, ", "), vm.elsewhere(c))
+	e := errs.New(errs.MethodNotAllowed, "", "%s does not answer %s; it answers %s.%s",
+		what, method, strings.Join(methods, ", "), vm.elsewhere(c))
 	if slices.Contains(methods, method) {
 		e = errs.New(errs.MethodNotAllowed, "", "The object answers POST with an action only, one of: %s.",
 			textutil.Clip(strings.Join(slices.Sorted(maps.Keys(vm.actions)), ", "), engine.MaxMessage/2))
@@ -108,7 +109,7 @@ func (vm *VM) notAllowed(c *model.Call, methods []string) *errs.Error {
 	return e
 }
 
-// elsewhere names the routes that have the method of a call, for operators.
+// elsewhere returns a hint that lists the routes with the call's method. Only operators get it.
 func (vm *VM) elsewhere(c *model.Call) string {
 	var found []string
 	for _, pattern := range vm.session.Routes.Patterns {

@@ -15,7 +15,7 @@ import (
 	"github.com/dbbasic/station/framework/model/jobs"
 )
 
-// maxSchedules is the most schedules that an object may have.
+// maxSchedules is the maximum number of schedules per object.
 const maxSchedules = 100
 
 // Schedules returns the schedules that the script declares in `object.schedules`. Errors: errs.Source.
@@ -32,7 +32,7 @@ func (vm *VM) Schedules() (all []jobs.Schedule, err error) {
 		return nil, wrong("`object.schedules` must be a list such as { { every = 60, run = \"check\" } }")
 	case list.MaxN() > maxSchedules:
 		return nil, wrong("`object.schedules` has %d schedules; an object may have %d", list.MaxN(), maxSchedules)
-	case !vm.program.mentions("schedules"): // by which the station knows without a load which objects act by themselves
+	case !vm.program.mentions("schedules"): // the station searches the source for this word to avoid loading the script
 		return nil, wrong("`object.schedules` must be written in the script itself, not in a module")
 	}
 	for i := 1; i <= list.MaxN(); i++ {
@@ -50,7 +50,7 @@ func (vm *VM) Schedules() (all []jobs.Schedule, err error) {
 
 var setsSchedules = regexp.MustCompile(`(?im)(\bobject\.|[{,]\s*|^\s*)schedules\b[^=\n]*=[^=]`)
 
-// schedule reads one schedule. Its error continues a sentence about it.
+// schedule parses one schedule. The error message completes a sentence that starts with the schedule.
 func (vm *VM) schedule(v lua.LValue) (s jobs.Schedule, err error) {
 	t, isTable := v.(*lua.LTable)
 	if !isTable {
@@ -69,7 +69,9 @@ func (vm *VM) schedule(v lua.LValue) (s jobs.Schedule, err error) {
 		case k == lua.LString("run") && isText:
 			s.Run = string(text)
 		default:
-			return s, fmt.Errorf("has %s = %s; use cron = \"15 3 * * *\" and tz = \"Europe/Berlin\", or every = 60 seconds, and run = \"a_function\"", luavalue.KeyText(k), luavalue.Shown(v))
+			return s, fmt.Errorf(
+				"has %s = %s; use cron = \"15 3 * * *\" and tz = \"Europe/Berlin\", or every = 60 seconds, and run = \"a_function\"",
+				luavalue.KeyText(k), luavalue.Shown(v))
 		}
 	}
 	if _, isFunction := vm.Globals.RawGetString(s.Run).(*lua.LFunction); !isFunction {
