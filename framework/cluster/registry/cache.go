@@ -109,8 +109,8 @@ func WriteCache(file string, now, before cluster.News) error {
 	return writeFile(file, n)
 }
 
-// ExtractMissing gives the objects of which before, an earlier Snapshot of this station, has a source that now has lost.
-// It takes those sources out of before: what this station has stored of them is brought in again, see Adopt.
+// ExtractMissing returns the objects whose source is in before, an earlier Snapshot of this station, but was lost from
+// now. It deletes those sources from before, so that the station adds them back from its storage; see Registry.Adopt.
 func ExtractMissing(before, now cluster.News) (objects []id.Object) {
 	for key, item := range before.Items {
 		object, is := strings.CutPrefix(key, sourceKey)
@@ -120,7 +120,7 @@ func ExtractMissing(before, now cluster.News) (objects []id.Object) {
 		var old, head Source
 		_, known := now.Items[key]
 		if json.Unmarshal(item.Value, &old) != nil || known && json.Unmarshal(now.Items[key].Value, &head) != nil || old.Deleted {
-			continue // Open tells of what it cannot read
+			continue // Open logs unreadable items
 		}
 		if known && (head.Deleted || head.Version.Number > old.Version.Number || head.Version.Hash == old.Version.Hash) {
 			continue

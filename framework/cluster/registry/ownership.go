@@ -12,13 +12,13 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Home gives the station that runs an object; empty if the registry does not know the object.
+// Home returns the station that runs an object, or "" if the registry does not know the object.
 func (r *Registry) Home(object id.Object) id.Station {
 	l, _ := r.Ownership(object)
 	return l.Home
 }
 
-// Ownership says who runs an object and how it came to its home. There is none for a deleted object.
+// Ownership returns an object's home and epochs. It reports false for an unknown or deleted object.
 func (r *Registry) Ownership(object id.Object) (lineage.Ownership, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -26,7 +26,7 @@ func (r *Registry) Ownership(object id.Object) (lineage.Ownership, bool) {
 	return l, l.Home != ""
 }
 
-// Ownerships gives those of all objects.
+// Ownerships returns the ownership of every existing object.
 func (r *Registry) Ownerships() map[id.Object]lineage.Ownership {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -49,7 +49,7 @@ func (r *Registry) OwnershipChanges(ctx context.Context) ([]id.Object, error) {
 	return all, nil
 }
 
-// HomeCounts says how many objects each station runs.
+// HomeCounts returns the number of objects that each station runs.
 func (r *Registry) HomeCounts() map[id.Station]int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -66,8 +66,8 @@ func (r *Registry) homeCounts() map[id.Station]int {
 	return n
 }
 
-// leastLoaded is the station that runs the fewest objects of those that take any: this one, if others run
-// as few or none takes any. The caller holds r.mu.
+// leastLoaded returns the station with the fewest objects among those that accept objects. It returns this station in a
+// tie, or if none accepts objects. The caller holds r.mu.
 func (r *Registry) leastLoaded(busy map[id.Station]int) id.Station {
 	best := r.station
 	for _, s := range slices.Sorted(maps.Keys(r.stations)) {
@@ -78,9 +78,8 @@ func (r *Registry) leastLoaded(busy map[id.Station]int) id.Station {
 	return best
 }
 
-// Move gives objects to other stations, all in one change. Each of them has to begin a new epoch
-// then, also one that gets its own object again. An object stays where it is if somebody else moves
-// it at the same moment, or deletes it. Errors: errs.Unavailable without a leader.
+// Move assigns objects to new homes in one change. Each home then has to start a new epoch, even if it already had the
+// object. Objects that are concurrently moved or deleted are skipped. Errors: errs.Unavailable without a leader.
 func (r *Registry) Move(ctx context.Context, to map[id.Object]id.Station) error {
 	from := make(map[id.Object]uint64, len(to))
 	for object := range to {
@@ -94,12 +93,14 @@ func (r *Registry) Move(ctx context.Context, to map[id.Object]id.Station) error 
 	})
 }
 
-// StartEpochs opens epochs of this station, all in one change. Errors: errs.Conflict if one of the objects has moved on meanwhile,
-// while the others are begun; errs.Unavailable without a leader.
+// StartEpochs records in one change that this station has started the given epochs. Errors: errs.Conflict if one of the
+// objects has moved in the meantime, in which case the other epochs are still started; errs.Unavailable without a
+// leader.
 func (r *Registry) StartEpochs(ctx context.Context, starts map[id.Object]lineage.EpochStart) error {
-	err := r.updateOwnerships(ctx, slices.Collect(maps.Keys(starts)), func(object id.Object, l lineage.Ownership) (lineage.Ownership, bool) {
-		return l.StartEpoch(starts[object]), l.Home == r.station && l.Epoch == starts[object].Epoch && !l.IsOpen()
-	})
+	err := r.updateOwnerships(ctx, slices.Collect(maps.Keys(starts)),
+		func(object id.Object, l lineage.Ownership) (lineage.Ownership, bool) {
+			return l.StartEpoch(starts[object]), l.Home == r.station && l.Epoch == starts[object].Epoch && !l.IsOpen()
+		})
 	if err != nil {
 		return err
 	}
@@ -112,7 +113,9 @@ func (r *Registry) StartEpochs(ctx context.Context, starts map[id.Object]lineage
 }
 
 // updateOwnerships replaces the ownership of each object with the result of next, skipping the objects that next refuses.
-func (r *Registry) updateOwnerships(ctx context.Context, objects []id.Object, next func(id.Object, lineage.Ownership) (lineage.Ownership, bool)) error {
+func (r *Registry) updateOwnerships(
+	ctx context.Context, objects []id.Object, next func(id.Object, lineage.Ownership) (lineage.Ownership, bool),
+) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		for _, object := range objects {
 			old := r.ownerships[object]
@@ -124,7 +127,7 @@ func (r *Registry) updateOwnerships(ctx context.Context, objects []id.Object, ne
 	})
 }
 
-// PendingTakeovers says how many objects each station has got from others and does not run yet.
+// PendingTakeovers returns the number of objects that each station was assigned but does not run yet.
 func (r *Registry) PendingTakeovers() map[id.Station]int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()

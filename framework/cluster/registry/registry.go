@@ -1,8 +1,8 @@
-// Package registry has what the stations of a cluster agree on: which stations there are, which
-// of them runs each object, and the newest source of each object. It keeps that on a
-// cluster.Store, and knows neither the network nor storage.
+// Package registry holds the metadata that the stations of a cluster agree on: the list of stations, the home of each
+// object, and each object's newest source. It keeps them in a cluster.Store, and does not depend on the network or on
+// storage.
 //
-// Begin with Registry. The rules for sources are in sources.go.
+// Start with Registry. The rules for sources are in sources.go.
 package registry
 
 import (
@@ -23,25 +23,25 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// The kinds of keys. An object or station follows.
+// Keys of the store, and their values. A key that ends in a slash is a prefix.
 const (
 	stationKey = "station/" // Station
 	homeKey    = "home/"    // lineage.Ownership
 	sourceKey  = "source/"  // Source
-	removedKey = "removed/" // the station that had this public key, in hexadecimal, and may not come back
-	tokenKey   = "token"    // with which stations join
-	formatKey  = "format"   // a number, see Registry.Format
-	epochsKey  = "epochs"   // the generation of the cluster in which the store was restored last, see restore.go
+	removedKey = "removed/" // followed by a banned public key in hex; the ID of the station that had it
+	tokenKey   = "token"    // the join token
+	formatKey  = "format"   // a number; see Registry.Format
+	epochsKey  = "epochs"   // the cluster generation in which the store was last restored; see restore.go
 )
 
-// Station is a station of the cluster.
+// Station is the registry entry of a cluster member.
 type Station struct {
 	ID      id.Station `json:"id"`
-	VoterID string     `json:"seat"`              // as whom it votes, see cluster.Open.ID
-	Key     []byte     `json:"key"`               // its public key, ed25519
-	Address string     `json:"address"`           // HOST:PORT, looked up at each connection
-	Drained bool       `json:"drained,omitempty"` // it gives its objects to others, and gets none
-	Format  int        `json:"format,omitempty"`  // the highest one that it knows, see Registry.Format
+	VoterID string     `json:"seat"`              // its ID in Raft; see cluster.Open.ID
+	Key     []byte     `json:"key"`               // its ed25519 public key
+	Address string     `json:"address"`           // HOST:PORT, resolved for each connection
+	Drained bool       `json:"drained,omitempty"` // it hands over its objects and accepts no new ones
+	Format  int        `json:"format,omitempty"`  // the highest format that it supports; see Registry.Format
 }
 
 // Registry is this station's cache of the registry, with methods to change the registry. It is safe for concurrent use. Reads are
@@ -50,41 +50,41 @@ type Registry struct {
 	store   cluster.Store
 	station id.Station
 	log     *slog.Logger
-	file    string                // of the cache
-	active  func(id.Station) bool // whether a station may get new objects
+	file    string                // path of the cache file
+	active  func(id.Station) bool // reports whether a station can receive new objects
 
-	generation uint64        // of the cluster
+	generation uint64        // the cluster's generation
 	restored   chan struct{} // closed once the store has everything in the cache; see restore.go
 	version    func(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
 
-	writing sync.Mutex // held while the cache is written
-	written uint64     // the revision that it has
+	writing sync.Mutex // held while the cache file is written
+	written uint64     // the revision in the cache file
 
 	mu         sync.RWMutex
 	revision   uint64
 	newer      chan struct{}           // closed at the next change
-	items      map[string]cluster.Item // all that there is, but for the texts of sources
+	items      map[string]cluster.Item // all items, without source texts
 	stations   map[id.Station]Station
 	token      string
 	format     int
-	ownerships map[id.Object]lineage.Ownership // without a home for an object that was deleted
+	ownerships map[id.Object]lineage.Ownership // a deleted object has an entry without a home
 	moved      map[id.Object]bool              // not yet returned by OwnershipChanges
-	wakeMoved  chan struct{}                   // holds one while moved is not empty
+	wakeMoved  chan struct{}                   // signaled while moved is not empty
 	sources    map[id.Object]Source            // without texts
-	fresh      map[id.Object]Source            // with texts, that nobody has taken; see Changed
-	wake       chan struct{}                   // holds one while fresh is not empty
+	fresh      map[id.Object]Source            // with texts; not yet returned by Changed
+	wake       chan struct{}                   // signaled while fresh is not empty
 }
 
-// Options say with what a Registry works. All but the last two are required.
+// Options configures a Registry. All fields but Generation and Version are required.
 type Options struct {
 	Store   cluster.Store
-	Station id.Station // this one
+	Station id.Station // the local station
 	File    string     // where the cache is stored
 	Log     *slog.Logger
-	Active  func(id.Station) bool // reports whether a station answers
+	Active  func(id.Station) bool // reports whether a station can receive new objects
 
-	// Generation is that of the cluster. A later one than the first begins with a recovery, after which Version gives
-	// the texts that this station has stored. Its errors: errs.NotFound.
+	// Generation is the cluster's generation. Each generation after the first begins with a recovery, which calls
+	// Version to read source texts from this station's storage. Version returns errs.NotFound for a missing one.
 	Generation uint64
 	Version    func(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
 }
@@ -92,7 +92,13 @@ type Options struct {
 // Open reads the cache, so that the station knows its peers without contacting them. Run brings it up to date.
 func Open(o Options) (*Registry, error) {
 	r := &Registry{
-		store: o.Store, station: o.Station, log: o.Log, file: o.File, active: o.Active, newer: make(chan struct{}), items: map[string]cluster.Item{},
+		store:    o.Store,
+		station:  o.Station,
+		log:      o.Log,
+		file:     o.File,
+		active:   o.Active,
+		newer:    make(chan struct{}),
+		items:    map[string]cluster.Item{},
 		stations: map[id.Station]Station{}, sources: map[id.Object]Source{}, fresh: map[id.Object]Source{}, wake: make(chan struct{}, 1),
 		ownerships: map[id.Object]lineage.Ownership{}, moved: map[id.Object]bool{}, wakeMoved: make(chan struct{}, 1),
 		generation: o.Generation, restored: make(chan struct{}), version: o.Version,
@@ -125,7 +131,7 @@ func (r *Registry) Run(ctx context.Context) {
 	r.restore(ctx)
 	for after := uint64(0); ctx.Err() == nil; {
 		n, err := r.store.Watch(ctx, after)
-		if err != nil { // the plugin is down and is being started again
+		if err != nil { // the plugin is restarting
 			sleep(ctx, 100*time.Millisecond)
 			continue
 		}
@@ -134,7 +140,7 @@ func (r *Registry) Run(ctx context.Context) {
 	}
 }
 
-// apply takes over what is newer than what is known.
+// apply merges the items of n that are newer than the cached ones.
 func (r *Registry) apply(n cluster.News) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -245,11 +251,11 @@ func (r *Registry) propose(ctx context.Context, next func(cluster.Change) error)
 	})
 }
 
-// maxAttempts is how often a change is tried. Others are rarely faster twice in a row.
+// maxAttempts limits how often a change is tried. A change rarely loses a race twice in a row.
 const maxAttempts = 100
 
-// retry calls try until it is done or fails, with pauses that grow, so that stations which change the same do not
-// hold up each other. Errors: errs.Unavailable if it is not done in the end.
+// retry calls try until it reports done or fails. It uses randomized backoff, so that stations that change the same key
+// do not keep blocking each other. Errors: errs.Unavailable after maxAttempts.
 func retry(ctx context.Context, try func() (done bool, err error)) error {
 	for n := range maxAttempts {
 		if done, err := try(); done || err != nil {
@@ -259,10 +265,11 @@ func retry(ctx context.Context, try func() (done bool, err error)) error {
 			return context.Cause(ctx)
 		}
 	}
-	return errs.New(errs.Unavailable, "registry_busy", "The registry of the cluster has not taken a change in %d attempts; nothing was changed. Try again.", maxAttempts)
+	return errs.New(errs.Unavailable, "registry_busy",
+		"The registry of the cluster has not taken a change in %d attempts; nothing was changed. Try again.", maxAttempts)
 }
 
-// sleep waits, and reports false if ctx ends meanwhile.
+// sleep waits for d. It returns false if ctx ends first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -272,7 +279,8 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// set adds a value to a change, which is not made if somebody else changes it first. nil ends it.
+// set adds a compare-and-swap to a change: the change fails if the key was modified since it was cached. A nil value
+// deletes the key.
 func (r *Registry) set(c cluster.Change, key string, value any) {
 	c.If[key], c.Put[key] = r.items[key].Revision, mustMarshal(value)
 }
@@ -313,7 +321,7 @@ func (r *Registry) Revision() uint64 {
 func mustMarshal(v any) json.RawMessage {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(err) // all types here have a text
+		panic(err) // all types in this package can be marshaled
 	}
 	return b
 }

@@ -20,11 +20,11 @@ import (
 // change. From then on only the store counts.
 
 const (
-	// lostEpochs is more than a store may have lost of an object's epochs.
+	// lostEpochs is an upper bound on the number of an object's epochs that a store can have lost.
 	lostEpochs = 1 << 10
-	// restoreBatchBytes is how many bytes of texts are put at once, about.
+	// restoreBatchBytes is the approximate size limit for the source texts in one change.
 	restoreBatchBytes = 1 << 20
-	// restoreTimeout is how long a change waits until the store is restored.
+	// restoreTimeout is how long a change waits for the store to be restored.
 	restoreTimeout = 5 * time.Second
 )
 
@@ -52,7 +52,7 @@ func (r *Registry) awaitRestored(ctx context.Context) error {
 	}
 }
 
-// restore restores the store. It tries until that is done or ctx ends.
+// restore restores the store, retrying until it succeeds or ctx ends.
 func (r *Registry) restore(ctx context.Context) {
 	for said := ""; !r.isRestored() && ctx.Err() == nil; sleep(ctx, time.Second) {
 		err := r.tryToRestore(ctx)
@@ -80,19 +80,20 @@ func (r *Registry) tryToRestore(ctx context.Context) error {
 		if err == nil {
 			_, err = r.store.Change(ctx, c)
 		}
-		return false, err // look again
+		return false, err // read the store again
 	})
 }
 
-// restoredIn gives the generation in which a store was restored last.
+// restoredIn returns the generation in which a store was last restored.
 func restoredIn(items map[string]cluster.Item) uint64 {
 	generation, _ := valueOf[uint64](items[epochsKey])
 	return generation
 }
 
-// readStore gives all that the store has.
+// readStore returns the entire contents of the store.
 func (r *Registry) readStore(ctx context.Context) (cluster.News, error) {
-	done, err := r.store.Change(ctx, cluster.Change{ID: uuid.NewString()}) // it comes after all that was decided
+	// The empty change is a barrier: it is ordered after every committed change.
+	done, err := r.store.Change(ctx, cluster.Change{ID: uuid.NewString()})
 	if err != nil || done.Revision == 0 {
 		return cluster.News{}, err
 	}
@@ -112,7 +113,7 @@ func (r *Registry) replace(now cluster.News) {
 	clear(r.stations)
 	clear(r.ownerships)
 	clear(r.sources)
-	r.revision, r.written = 0, 0 // those of the store may be lower
+	r.revision, r.written = 0, 0 // the store's revisions may be lower
 	r.merge(now)
 	close(r.restored)
 }
@@ -131,7 +132,7 @@ func (r *Registry) missing(ctx context.Context, stored map[string]cluster.Item) 
 		}
 	}
 	if many, err := r.missingSources(ctx, all, stored, put); many || err != nil {
-		return c, err // the rest follows
+		return c, err // the rest follows in the next change
 	}
 	for key, item := range all {
 		if strings.HasPrefix(key, sourceKey) {
@@ -149,9 +150,11 @@ func (r *Registry) missing(ctx context.Context, stored map[string]cluster.Item) 
 	return c, nil
 }
 
-// missingSources puts sources that the store does not have, and reports whether more may follow. Where this station does not
-// have the text either, the object stays what it is in the store.
-func (r *Registry) missingSources(ctx context.Context, all, stored map[string]cluster.Item, put func(string, json.RawMessage)) (more bool, err error) {
+// missingSources puts the sources that the store lacks, and reports whether there may be more. If this station does not
+// have the text of a source either, the store's entry is left unchanged.
+func (r *Registry) missingSources(
+	ctx context.Context, all, stored map[string]cluster.Item, put func(string, json.RawMessage),
+) (more bool, err error) {
 	size := 0
 	for key, item := range all {
 		name, is := strings.CutPrefix(key, sourceKey)
@@ -166,7 +169,8 @@ func (r *Registry) missingSources(ctx context.Context, all, stored map[string]cl
 				return false, err
 			}
 			if err != nil || v.Hash != s.Version.Hash {
-				r.log.Error("the newest version of an object is lost: the recovered station has heard of it, and does not have its text", "object", object, "version", s.Version.Number)
+				r.log.Error("the newest version of an object is lost: the recovered station has heard of it, and does not have its text",
+					"object", object, "version", s.Version.Number)
 				if stored[key].Revision == 0 {
 					delete(all, homeKey+name)
 				}
@@ -189,7 +193,8 @@ func sameSource(a, b Source) bool {
 	return bytes.Equal(mustMarshal(a), mustMarshal(b))
 }
 
-// valueOf reads an item; ok is false for one that is not there, or that a later build has written.
+// valueOf decodes an item. ok is false if the item does not exist, or was written by a later build and cannot be
+// decoded.
 func valueOf[T any](item cluster.Item) (v T, ok bool) {
 	ok = len(item.Value) > 0 && json.Unmarshal(item.Value, &v) == nil
 	return v, ok

@@ -16,17 +16,17 @@ import (
 // Source is the newest source of an object or module.
 type Source struct {
 	Object      id.Object `json:"-"`
-	Path        string    `json:"path"`              // of its script, below the scripts folder
-	Incarnation uint64    `json:"life"`              // an object that is deleted and made again begins another one
+	Path        string    `json:"path"`              // path of the script, relative to the scripts folder
+	Incarnation uint64    `json:"life"`              // increases when the object is deleted and created again
 	Deleted     bool      `json:"deleted,omitempty"` // Version then has only its number, from which the next incarnation continues
-	Removed     bool      `json:"removed,omitempty"` // its script was removed: it is out of service, and all that is stored of it stays
+	Removed     bool      `json:"removed,omitempty"` // the script was removed: the object is out of service, but keeps its data
 	Version     Version   `json:"version"`
 	Earlier     uint64    `json:"earlier,omitempty"` // the last version number of the object's earlier incarnations
 
 	cached bool // it was loaded from the cache, without its text
 }
 
-// Version is storage.Version as the registry has it; each converts to the other.
+// Version is the registry's encoding of storage.Version. The two types are convertible.
 type Version struct {
 	Number  uint64        `json:"number"`
 	Time    time.Time     `json:"time"`
@@ -37,18 +37,18 @@ type Version struct {
 	Text    []byte        `json:"text,omitempty"`
 }
 
-// Edit is a text that shall be the newest version of an object.
+// Edit is a proposed new version of an object's source.
 type Edit struct {
 	Object  id.Object
-	Path    string          // of the script, below the scripts folder
-	Base    uint64          // the version that it is a change of; 0 for a new object
+	Path    string          // path of the script, relative to the scripts folder
+	Base    uint64          // the version that the edit is based on; 0 for a new object
 	Version storage.Version // without a Number
 }
 
-// Published is what became of an Edit.
+// Published is the result of an Edit.
 type Published struct {
 	Source
-	Created bool // it is a new version; else the newest one had this text already
+	Created bool // a new version was created; false if the newest one already had this text
 }
 
 // Publish makes an edit the newest version. Errors: those of Next; errs.Unavailable without a leader.
@@ -67,31 +67,42 @@ func (r *Registry) Publish(ctx context.Context, e Edit) (done Published, err err
 	return done, err
 }
 
-// CodeStaleBase is the code of the error for an edit that is based on an older version.
+// CodeStaleBase is the error code for an edit that is based on an outdated version.
 const CodeStaleBase = "stale_base"
 
-// Next gives what follows from an edit where head is the newest source of its object, the zero
-// value if there is none. A text that is the newest already makes no version, whatever its base,
-// unless it runs with other modules: so a file that is copied to all stations at once becomes one
-// version. Errors: errs.Conflict if the base is older than the newest version.
+// Next returns the result of applying an edit to head, the object's newest source or the zero value. An edit with the
+// same text as head creates no version, whatever its base, unless it uses different modules. A file that is copied to
+// all stations at once therefore becomes a single version. Errors: errs.Conflict if the base is older than the newest
+// version.
 func Next(head Source, e Edit) (Published, error) {
 	v, old := e.Version, head.Version
 	same := old.Hash != "" && v.Hash == old.Hash
 	switch {
 	case same && (e.Base != old.Number || slices.Equal(v.Uses, old.Uses)):
 		head.Version.Text = v.Text
-		if head.Removed { // its script is back
+		if head.Removed { // the script was restored
 			head.Removed, head.Path = false, e.Path
 		}
 		return Published{Source: head}, nil
 	case e.Base < old.Number:
-		return Published{}, errs.New(errs.Conflict, CodeStaleBase, "The change to %q is based on version %d, but the newest is %d; read that one and apply the change to it.", e.Object, e.Base, old.Number)
+		return Published{}, errs.New(errs.Conflict, CodeStaleBase,
+			"The change to %q is based on version %d, but the newest is %d; read that one and apply the change to it.", e.Object,
+			e.Base, old.Number)
 	}
 	v.Number = e.Base + 1
-	return Published{Created: true, Source: Source{Object: e.Object, Path: e.Path, Incarnation: max(head.Incarnation, 1), Version: Version(v), Earlier: head.earlier()}}, nil
+	return Published{
+		Created: true,
+		Source: Source{
+			Object:      e.Object,
+			Path:        e.Path,
+			Incarnation: max(head.Incarnation, 1),
+			Version:     Version(v),
+			Earlier:     head.earlier(),
+		},
+	}, nil
 }
 
-// earlier gives the Earlier of the source that follows.
+// earlier returns the Earlier field for the source that follows s.
 func (s *Source) earlier() uint64 {
 	if s.Deleted {
 		return s.Version.Number
@@ -99,8 +110,9 @@ func (s *Source) earlier() uint64 {
 	return s.Earlier
 }
 
-// Adopt brings in what this station has stored, as it is, where the registry does not know the object, or has forgotten
-// its newest versions, and where the object was deleted and then imported. This station runs objects of which no home is known.
+// Adopt adds sources from this station's storage to the registry, unchanged. It does so if the registry does not know
+// the object, has lost its newest versions, or if the object was deleted and then imported. This station becomes the
+// home of objects that have none.
 func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		for _, s := range all {
@@ -113,7 +125,7 @@ func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
 			l := r.ownerships[s.Object]
 			switch {
 			case l.Home != "":
-			case head.Deleted: // it was imported in the place of that object
+			case head.Deleted: // it was imported in place of the deleted object
 				l = lineage.New(r.station, l)
 				l.FirstEpoch = l.Epoch
 			default:
@@ -125,8 +137,8 @@ func (r *Registry) Adopt(ctx context.Context, all ...Source) error {
 	})
 }
 
-// IsAhead reports whether s is a later version than the newest one of the registry. That happens if the registry has
-// forgotten something, or if s was imported after its object was deleted.
+// IsAhead reports whether s is a later version than head, the newest one in the registry. That happens if the registry
+// has lost changes, or if s was imported after its object was deleted.
 func (s Source) IsAhead(head Source) bool {
 	return s.Incarnation == max(head.Incarnation, 1) && s.Version.Number > head.Version.Number
 }
@@ -142,14 +154,20 @@ func (r *Registry) Delete(ctx context.Context, object id.Object, number uint64) 
 		case known && number != head.Version.Number:
 			return checkHead(object, head, number)
 		}
-		r.set(c, sourceKey+string(object), Source{Path: head.Path, Incarnation: max(head.Incarnation, 1) + 1, Deleted: true, Version: Version{Number: number}})
-		c.Put[homeKey+string(object)] = mustMarshal(lineage.Ownership{Epoch: r.ownerships[object].Epoch}) // the next incarnation continues from it
+		r.set(c, sourceKey+string(object), Source{
+			Path:        head.Path,
+			Incarnation: max(head.Incarnation, 1) + 1,
+			Deleted:     true,
+			Version:     Version{Number: number},
+		})
+		// Keep the epoch, because the next incarnation continues from it.
+		c.Put[homeKey+string(object)] = mustMarshal(lineage.Ownership{Epoch: r.ownerships[object].Epoch})
 		return nil
 	})
 }
 
-// Remove takes an object or module out of service until somebody publishes a source of it. v is its newest version,
-// with its text. Errors: those of Delete.
+// Remove takes an object or module out of service until a source is published for it again. v is its newest version,
+// including the text. Errors: those of Delete.
 func (r *Registry) Remove(ctx context.Context, object id.Object, v storage.Version) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		head, known := r.sources[object]
@@ -166,10 +184,11 @@ func (r *Registry) Remove(ctx context.Context, object id.Object, v storage.Versi
 }
 
 func checkHead(object id.Object, head Source, number uint64) error {
-	return errs.New(errs.Conflict, "", "The object %q has changed: its newest version is %d, not %d. Look at it first.", object, head.Version.Number, number)
+	return errs.New(errs.Conflict, "", "The object %q has changed: its newest version is %d, not %d. Look at it first.",
+		object, head.Version.Number, number)
 }
 
-// Source gives the newest source of an object, without its text.
+// Source returns the newest source of an object, without its text.
 func (r *Registry) Source(object id.Object) (Source, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -177,14 +196,14 @@ func (r *Registry) Source(object id.Object) (Source, bool) {
 	return s, known
 }
 
-// Sources gives the newest sources of all objects and modules, without their texts.
+// Sources returns the newest sources of all objects and modules, without their texts.
 func (r *Registry) Sources() []Source {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return slices.Collect(maps.Values(r.sources))
 }
 
-// Changed waits for sources that have changed, and gives each of them once, with its text.
+// Changed waits until sources have changed, and returns each of them once, with its text.
 func (r *Registry) Changed(ctx context.Context) ([]Source, error) {
 	select {
 	case <-ctx.Done():

@@ -17,25 +17,25 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Format is the highest format that this build knows, see Registry.Format.
+// Format is the highest registry format that this build supports. See Registry.Format.
 const Format = 1
 
-// Format says what may be written to the registry: nothing that came with a later format, since a station may be there
-// that does not know it. It rises once all stations know a higher one. So the stations of a cluster can be upgraded one
-// after the other. What a station does not know it keeps and ignores.
+// Format returns the highest format that may be written to the registry. It rises only once all stations support a
+// higher one, which allows rolling upgrades. A station keeps and ignores items that it does not understand.
 func (r *Registry) Format() int {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.format
 }
 
-// RaiseFormat raises the format to the highest one that all stations know.
+// RaiseFormat raises the format to the highest one that all stations support.
 func (r *Registry) RaiseFormat(ctx context.Context) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		known := Format
 		for name, s := range r.stations {
 			known = min(known, s.Format)
-			c.If[stationKey+string(name)] = r.items[stationKey+string(name)].Revision // it may be started with an older build at this moment
+			// The station may be restarting with an older build right now.
+			c.If[stationKey+string(name)] = r.items[stationKey+string(name)].Revision
 		}
 		if known > r.format {
 			r.set(c, formatKey, known)
@@ -44,14 +44,14 @@ func (r *Registry) RaiseFormat(ctx context.Context) error {
 	})
 }
 
-// Stations gives all stations, in the order of their ids.
+// Stations returns all stations, sorted by ID.
 func (r *Registry) Stations() []Station {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return slices.SortedFunc(maps.Values(r.stations), func(a, b Station) int { return cmp.Compare(a.ID, b.ID) })
 }
 
-// Station gives one station.
+// Station returns the station with the given ID, and reports whether it exists.
 func (r *Registry) Station(name id.Station) (Station, bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -59,7 +59,8 @@ func (r *Registry) Station(name id.Station) (Station, bool) {
 	return s, known
 }
 
-// StationByKey gives the station with a public key. Removed reports that it may not come back; then s has its ID alone.
+// StationByKey returns the station with the given public key. If the key belongs to a removed station, which may not
+// rejoin, removed is true and only s.ID is set.
 func (r *Registry) StationByKey(key []byte) (s Station, known, removed bool) {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
@@ -77,14 +78,14 @@ func (r *Registry) stationByKey(key []byte) (s Station, known, removed bool) {
 	return s, false, removed
 }
 
-// Token gives the secret with which stations join; empty before there is one.
+// Token returns the join token, or "" before the cluster is bootstrapped.
 func (r *Registry) Token() string {
 	r.mu.RLock()
 	defer r.mu.RUnlock()
 	return r.token
 }
 
-// Bootstrap brings in the first station and the token. It changes nothing if there are stations.
+// Bootstrap adds the first station and the join token. It does nothing if the registry is already bootstrapped.
 func (r *Registry) Bootstrap(ctx context.Context, s Station, token string) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		if r.items[tokenKey].Revision == 0 {
@@ -109,14 +110,14 @@ func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station
 			return errs.New(errs.Unavailable, "no_stations", "The first station of the cluster is still founding it; try again.")
 		case removed:
 			return errRemoved()
-		case known && (replace == "" || replace == old.ID): // it has not heard that it was let in
+		case known && (replace == "" || replace == old.ID): // it missed the response to an earlier join
 			s.ID = old.ID
 		case replace == "":
 			s.ID = r.unusedID(requested)
 		case !there:
 			return noSuchStation(replace)
 		default:
-			if known { // it was let in under another id, and has not heard that
+			if known { // it was admitted under another ID and missed the response
 				r.set(c, stationKey+string(old.ID), nil)
 			}
 			r.set(c, removedKey+hex.EncodeToString(lost.Key), replace)
@@ -129,7 +130,7 @@ func (r *Registry) AddStation(ctx context.Context, s Station, replace id.Station
 	return s, err
 }
 
-// unusedID gives an id that no station has: station2 if there is a station1. The caller holds r.mu.
+// unusedID returns requested, or a numbered variant if that is taken: station2 for station1. The caller holds r.mu.
 func (r *Registry) unusedID(requested id.Station) id.Station {
 	busy := r.homeCounts()
 	base := strings.TrimRight(string(requested), "0123456789")
@@ -141,13 +142,13 @@ func (r *Registry) unusedID(requested id.Station) id.Station {
 	}
 }
 
-// NewVoterID gives a name under which a station votes that it has never had.
+// NewVoterID returns a new random voter ID for a station.
 func NewVoterID(station id.Station) string {
 	return fmt.Sprintf("%s.%08x", station, rand.Uint32())
 }
 
-// RemoveStation removes a station, and remembers its key so that it cannot come back. Its objects
-// stay its own until somebody moves them.
+// RemoveStation removes a station, and remembers its key so that it cannot rejoin. The station remains the home of its
+// objects until they are moved.
 func (r *Registry) RemoveStation(ctx context.Context, name id.Station) error {
 	return r.propose(ctx, func(c cluster.Change) error {
 		s, known := r.stations[name]
@@ -160,13 +161,13 @@ func (r *Registry) RemoveStation(ctx context.Context, name id.Station) error {
 	})
 }
 
-// Update says where a station is now, and which format it knows. It does nothing for one that was removed.
+// Update records a station's current address and the highest format that it supports. It ignores a removed station.
 func (r *Registry) Update(ctx context.Context, name id.Station, address string, format int) error {
 	return r.edit(ctx, name, func(s *Station) { s.Address, s.Format = address, format })
 }
 
-// SetDrained says whether a station gives its objects to others, and gets none. Errors:
-// errs.NotFound; errs.Unavailable without a leader.
+// SetDrained marks a station as drained or not. A drained station hands over its objects and accepts no new ones.
+// Errors: errs.NotFound; errs.Unavailable without a leader.
 func (r *Registry) SetDrained(ctx context.Context, name id.Station, drained bool) error {
 	if _, known := r.Station(name); !known {
 		return noSuchStation(name)
@@ -186,7 +187,7 @@ func (r *Registry) edit(ctx context.Context, name id.Station, change func(*Stati
 	})
 }
 
-// acceptsObjects reports whether a station gets new objects. The caller holds r.mu.
+// acceptsObjects reports whether a station can receive new objects. The caller holds r.mu.
 func (r *Registry) acceptsObjects(name id.Station) bool {
 	return !r.stations[name].Drained && r.active(name)
 }
@@ -195,7 +196,7 @@ func noSuchStation(name id.Station) error {
 	return errs.New(errs.NotFound, "no_such_station", "There is no station %q in the cluster.", name)
 }
 
-// CodeRemoved is the code of the error for a station that may not come back.
+// CodeRemoved is the error code for a station that was removed and may not rejoin.
 const CodeRemoved = "station_removed"
 
 func errRemoved() error {
