@@ -12,13 +12,13 @@ type batch[Q, A any] struct {
 	do func(ctx context.Context, requests map[id.Object]Q) (A, error)
 
 	mu   sync.Mutex
-	next *round[Q, A] // gathers; nil if nobody asks
+	next *round[Q, A] // the round that is accumulating; nil if there are no requests
 	busy bool
 }
 
 type round[Q, A any] struct {
 	requests map[id.Object]Q
-	done     chan struct{} // closed once there is an answer
+	done     chan struct{} // closed once response and err are set
 	response A
 	err      error
 }

@@ -24,8 +24,8 @@ import (
 // over from an earlier commit, or the home lost commits that it had sent.
 type Branch struct {
 	Object  id.Object        `json:"object"`
-	Station id.Station       `json:"station"` // whose replica had it
-	Head    lineage.CommitID `json:"place"`   // of its last commit
+	Station id.Station       `json:"station"` // the station whose replica had the commits
+	Head    lineage.CommitID `json:"place"`   // the last commit of the branch
 }
 
 // replica describes the replica that had the branch.
@@ -38,8 +38,8 @@ func (b Branch) replica(content *Content) lineage.Replica {
 // offerRequest is a pending branch that a station offers to the home.
 type offerRequest struct {
 	Branch
-	Incarnation uint64 `json:"life"` // of the object
-	Sessions    string `json:"runs"` // of the replica
+	Incarnation uint64 `json:"life"` // the object's incarnation
+	Sessions    string `json:"runs"` // the replica's write sessions
 }
 
 // validate checks a branch that another station has named, because its name becomes part of a path.
@@ -49,20 +49,20 @@ func (b Branch) validate() error {
 	return errors.Join(objectErr, stationErr)
 }
 
-// Name names a branch for ever, in the object's log and as a file.
+// Name returns the permanent name of a branch, which is used in the object's log and as its file name.
 func (b Branch) Name() string {
 	p := b.Head.Position
 	name := fmt.Sprintf("%s.%s.%d-%d", b.Object, b.Station, p.Epoch(), p.Number())
-	if b.Head == lineage.CommitIDAt(p, "") { // the commit has no run ID: it was written before the station was in a cluster
+	if b.Head == lineage.CommitIDAt(p, "") { // the commit has no write session: it predates the cluster
 		return name
 	}
 	return fmt.Sprintf("%s-%x", name, b.Head.Session)
 }
 
-// branchNamePattern is the form of a name. A station has no dots.
+// branchNamePattern matches the name of a branch. Station IDs contain no dots.
 var branchNamePattern = regexp.MustCompile(`^(.+)\.([^.]+)\.(\d+)-(\d+)(?:-([0-9a-f]+))?$`)
 
-// parseBranch reads the name of a branch.
+// parseBranch is the inverse of Branch.Name.
 func parseBranch(name string) (b Branch, ok bool) {
 	parts := branchNamePattern.FindStringSubmatch(name)
 	if parts == nil {
@@ -84,7 +84,8 @@ func parseBranch(name string) (b Branch, ok bool) {
 func (c *Replicator) acceptBranch(ctx context.Context, from id.Station, o offerRequest) (struct{}, error) {
 	b := o.Branch
 	if !c.objectState(b.Object).open {
-		return struct{}{}, errs.New(errs.Unavailable, codeNotHome, "The station %q has not begun to run the object %q.", c.Station, b.Object)
+		return struct{}{}, errs.New(errs.Unavailable, codeNotHome, "The station %q has not begun to run the object %q.",
+			c.Station, b.Object)
 	}
 	unlock, err := c.branches.lock(ctx, b.Object)
 	if err != nil {
@@ -150,7 +151,7 @@ func (c *Replicator) checkReplaced(ctx context.Context, b Branch) (bool, error) 
 	return true, nil
 }
 
-// offer sends a pending branch to the object's home, which joins it or records a conflict. The file stays here.
+// offer sends a pending branch to the object's home, which merges it or records a conflict. The local file is kept.
 func (c *Replicator) offer(ctx context.Context, home id.Station, b Branch, sessions string) error {
 	tip, err := c.Dispatch.Tip(ctx, b.Object)
 	if err != nil {
@@ -239,7 +240,14 @@ func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *r
 	}
 	branch := b.replica(&content)
 	shared := own.Replica().CommonAncestor(branch)
-	r := record{Event: branchEvent, Branch: b.Name(), Station: b.Station, Sessions: lineage.FormatSessions(branch.SessionsSince(shared)), Stamp: branch.Stamp, Entry: branch.Entry}
+	r := record{
+		Event:    branchEvent,
+		Branch:   b.Name(),
+		Station:  b.Station,
+		Sessions: lineage.FormatSessions(branch.SessionsSince(shared)),
+		Stamp:    branch.Stamp,
+		Entry:    branch.Entry,
+	}
 	r.Partial = shared.Position.Number() < content.Base
 	rest := content
 	if !force && shared.Position.Number() > content.Base { // the home has adopted the start of the branch since it was saved
@@ -252,7 +260,14 @@ func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *r
 		return false, err
 	}
 	r.Keys, r.Files, r.Entries = len(rest.State), len(rest.Files), len(rest.Entries)
-	change := kernel.Branch{Since: shared.Stamp, State: rest.State, Files: rest.Files, Entries: rest.Entries, Force: force, Forgotten: content.Forgotten}
+	change := kernel.Branch{
+		Since:     shared.Stamp,
+		State:     rest.State,
+		Files:     rest.Files,
+		Entries:   rest.Entries,
+		Force:     force,
+		Forgotten: content.Forgotten,
+	}
 	if force {
 		change.Entries = nil
 	}
@@ -268,10 +283,10 @@ func (c *Replicator) merge(ctx context.Context, b Branch, kind string, before *r
 	return joined && !aside, err
 }
 
-// branchEvent is the event of all records.
+// branchEvent is the value of record.Event.
 const branchEvent = "branch"
 
-// record is what the object's log says of a branch.
+// record holds the fields of the log entry for a settled branch.
 type record struct {
 	Event   string     `json:"event"`
 	Branch  string     `json:"branch"`
@@ -289,7 +304,7 @@ type record struct {
 	// Partial means that the home has lost commits that the branch was based on, so the record does not cover other branches.
 	Partial bool `json:"partial,omitempty"`
 
-	// conflicts are those that the log names in this record or after it. A later one holds the changes of this record
+	// conflicts lists the conflicts that this record and later ones name. A later conflict holds this record's changes
 	// if the commit with the record was itself part of a losing branch.
 	conflicts []Branch
 }
@@ -299,7 +314,7 @@ func (r *record) covers(at, other lineage.CommitID) bool {
 	return lineage.Replica{Position: at.Position, Sessions: lineage.ParseSessions(r.Sessions, at.Position)}.Contains(other)
 }
 
-// last gives the highest stamp of a branch and its last log entry.
+// last returns the highest stamp of a branch and the ID of its last log entry.
 func (t Content) last() (stamp hlc.Time, entry string) {
 	for i := range t.State {
 		stamp = max(stamp, t.State[i].Stamp.Time)
@@ -313,7 +328,7 @@ func (t Content) last() (stamp hlc.Time, entry string) {
 	return stamp, entry
 }
 
-// after gives what a branch has beyond a beginning of it that was stored.
+// after returns the changes of a branch that follow the already stored prefix that r describes.
 func (t Content) after(r *record) Content {
 	last := slices.IndexFunc(t.Entries, func(e storage.Entry) bool { return e.ID.String() == r.Entry })
 	return Content{
@@ -324,7 +339,7 @@ func (t Content) after(r *record) Content {
 }
 
 func (r record) entry(applied bool) storage.Entry {
-	fields, _ := json.Marshal(r) // it has a text
+	fields, _ := json.Marshal(r) // a record can always be marshaled
 	e := storage.Entry{Time: time.Now().UTC().Truncate(time.Microsecond), Level: storage.Info, Fields: fields}
 	switch {
 	case applied:
@@ -338,11 +353,11 @@ func (r record) entry(applied bool) storage.Entry {
 	return e
 }
 
-// recorded looks in the object's log for a branch. All is the record of one that has all of it, and some
-// that of the longest one that has a beginning of it; nil if there is none.
+// recorded searches the object's log for a branch. all is a record that covers the whole branch, and some is the record
+// of its longest prefix. Either is nil if there is no such record.
 func (c *Replicator) recorded(ctx context.Context, b Branch, sessions string) (all, some *record, err error) {
-	var longest lineage.CommitID // of some
-	var conflicts []Branch       // of the records so far, which come newest first
+	var longest lineage.CommitID // the head of some
+	var conflicts []Branch       // from the records read so far, newest first
 	branch := lineage.Replica{Position: b.Head.Position, Sessions: lineage.ParseSessions(sessions, b.Head.Position)}
 	q := storage.LogsQuery{Object: b.Object, Fields: []storage.FieldFilter{{Name: "event", Value: branchEvent}}, Limit: storage.MaxPage}
 	for {
@@ -352,7 +367,7 @@ func (c *Replicator) recorded(ctx context.Context, b Branch, sessions string) (a
 		}
 		for _, e := range page.Entries {
 			r := &record{}
-			if json.Unmarshal(e.Fields, r) != nil { // an entry of the object's own
+			if json.Unmarshal(e.Fields, r) != nil { // not a record, but an entry that the script logged
 				continue
 			}
 			has, ok := parseBranch(r.Branch)

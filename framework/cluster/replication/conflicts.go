@@ -123,7 +123,7 @@ func (c *Replicator) ApplyConflict(ctx context.Context, name string) (Conflict, 
 // applyRequest tells an object's home to apply a conflict.
 type applyRequest struct {
 	Branch Branch     `json:"branch"`
-	At     id.Station `json:"at"` // has stored the conflict
+	At     id.Station `json:"at"` // a station that has stored the conflict
 }
 
 // applyConflict runs on the object's home, so concurrent requests apply a conflict once.

@@ -13,15 +13,15 @@ import (
 // maxConcurrentStarts limits how many epochs are started at once in the background. They share requests and registry changes.
 const maxConcurrentStarts = 1000
 
-// StartEpoch opens an object that this station is the home of, and waits for that until ctx ends. Errors:
-// errs.Unavailable, after which it may be tried again.
+// StartEpoch opens an object whose home is this station, and waits until it is open or ctx ends. Errors:
+// errs.Unavailable, after which the caller may retry.
 func (c *Replicator) StartEpoch(ctx context.Context, object id.Object) error {
 	select {
 	case <-c.running:
 	case <-ctx.Done():
 		return c.moved(object)
 	}
-	done := c.starting.DoChan(string(object), func() (any, error) { // for all who wait, whoever of them goes away
+	done := c.starting.DoChan(string(object), func() (any, error) { // shared by all callers, so it uses c.ctx
 		c.mu.Lock()
 		if c.ctx.Err() != nil {
 			defer c.mu.Unlock()
@@ -41,7 +41,7 @@ func (c *Replicator) StartEpoch(ctx context.Context, object id.Object) error {
 	}
 }
 
-// wakeIfSaved has a branch that begin saved settled at once, before new calls can conflict with it.
+// wakeIfSaved settles a branch that startEpoch has saved right away, before new calls can conflict with it.
 func (c *Replicator) wakeIfSaved(object id.Object) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -52,8 +52,8 @@ func (c *Replicator) wakeIfSaved(object id.Object) {
 	}
 }
 
-// AwaitOpen waits until calls of an object can run here, if this station is its home. What can be read
-// of it before that may be older than what its callers know. Errors are those of Begin.
+// AwaitOpen waits until an object can run calls, if this station is its home. Until then, the local data may be older
+// than what clients have already seen. Errors are those of StartEpoch.
 func (c *Replicator) AwaitOpen(ctx context.Context, object id.Object) error {
 	if l, known := c.Registry.Ownership(object); !known || l.Home != c.Station || c.objectState(object).open {
 		return nil
@@ -75,12 +75,14 @@ func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	defer unlock()
 	l, known := c.Registry.Ownership(object)
 	switch {
-	case !known: // it is new here, and the registry has not heard of it: nobody else has it
+	case !known: // the object is new and not in the registry yet, so no other station has it
 		return c.open(ctx, object, 0)
 	case l.Home != c.Station:
 		return c.moved(object)
 	}
-	if o := c.objectState(object); o.open && o.epoch == l.Epoch && o.yielded <= l.Epoch { // since it was requested; but the kernel may have ended the previous incarnation after that
+	// The object may have been opened since this start was requested. Open it again anyway, because the kernel may have
+	// ended the previous incarnation after that.
+	if o := c.objectState(object); o.open && o.epoch == l.Epoch && o.yielded <= l.Epoch {
 		return c.open(ctx, object, l.StartedEpoch)
 	}
 	at, err := c.stopOwn(ctx, object, l)
@@ -101,7 +103,9 @@ func (c *Replicator) startEpoch(ctx context.Context, object id.Object) error {
 	maps.DeleteFunc(replicas, func(_ id.Station, at lineage.CommitID) bool { return at.Position.Epoch() < l.FirstEpoch })
 	if from, far := lineage.Furthest(replicas); far != at && far.Position > 0 {
 		if l.IsOpen() {
-			c.Log.Warn("this station lacks changes that it had made; if its data folder is a backup, stop it, and let it join with an empty one and --replace", "object", object)
+			c.Log.Warn(
+				"this station lacks changes that it had made; if its data folder is a backup, stop it, and let it join with an empty one and --replace",
+				"object", object)
 		}
 		err = c.pull(ctx, object, from, l.Epoch)
 	}
@@ -123,7 +127,9 @@ func (c *Replicator) stopOwn(ctx context.Context, object id.Object, l lineage.Ow
 		epoch = 0
 	}
 	at, err := c.yieldOne(ctx, object, epoch)
-	if err != nil || c.objectState(object).known && at.Position.Epoch() >= l.FirstEpoch { // otherwise it belongs to an earlier incarnation, and this one may have been imported
+	// A head from before FirstEpoch belongs to an earlier incarnation. Read it again, because the current one may have
+	// been imported.
+	if err != nil || c.objectState(object).known && at.Position.Epoch() >= l.FirstEpoch {
 		return at, err
 	}
 	tip, err := c.tip(ctx, object)
@@ -136,7 +142,8 @@ func (c *Replicator) register(ctx context.Context, object id.Object, l lineage.O
 	if err != nil {
 		return l, err
 	}
-	_, err = c.starts.request(ctx, object, lineage.EpochStart{Epoch: l.Epoch, After: tip.Position.Epoch()}) // errs.Conflict may be about another object
+	// An errs.Conflict may concern another object of the batch, so check the registry.
+	_, err = c.starts.request(ctx, object, lineage.EpochStart{Epoch: l.Epoch, After: tip.Position.Epoch()})
 	if l, _ = c.Registry.Ownership(object); l.Home == c.Station && l.IsOpen() {
 		return l, nil
 	}
@@ -151,7 +158,7 @@ func (c *Replicator) moved(object id.Object) error {
 		"The object %q is moving to another station; try again shortly.", object)
 }
 
-// open lets calls run, unless another station has asked for the object meanwhile.
+// open allows calls of an object, unless another station has claimed it in the meantime.
 func (c *Replicator) open(ctx context.Context, object id.Object, epoch uint64) error {
 	unlock, err := c.writing.lock(ctx, object)
 	if err != nil {
@@ -161,7 +168,7 @@ func (c *Replicator) open(ctx context.Context, object id.Object, epoch uint64) e
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	o := c.object(object)
-	l, known := c.Registry.Ownership(object) // now, since follow looks at objects that are open
+	l, known := c.Registry.Ownership(object) // read under c.mu, because follow only stops objects that are already open
 	if o.yielded > epoch || known && (l.Home != c.Station || l.Epoch != epoch) {
 		return c.moved(object)
 	}
@@ -171,8 +178,8 @@ func (c *Replicator) open(ctx context.Context, object id.Object, epoch uint64) e
 	return nil
 }
 
-// follow begins the epochs that the registry gives this station, and stops the objects that it
-// gives to others.
+// follow watches the registry. It starts the epochs that are assigned to this station, and stops the objects that are
+// assigned to others.
 func (c *Replicator) follow() {
 	slots := make(chan struct{}, maxConcurrentStarts)
 	changed := slices.Collect(maps.Keys(c.Registry.Ownerships()))
@@ -182,7 +189,7 @@ func (c *Replicator) follow() {
 			slots <- struct{}{}
 			c.tasks.Go(func() { c.followOne(object, slots) })
 		}
-		changed, _ = c.Registry.OwnershipChanges(c.ctx) // the error is that of ctx
+		changed, _ = c.Registry.OwnershipChanges(c.ctx) // fails only when ctx ends
 	}
 }
 

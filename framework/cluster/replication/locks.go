@@ -9,7 +9,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// locks are one lock for each object. The zero value is ready.
+// locks holds one lock per object. The zero value is ready to use.
 type locks struct{ all sync.Map }
 
 func (l *locks) of(object id.Object) *semaphore.Weighted {
@@ -20,7 +20,7 @@ func (l *locks) of(object id.Object) *semaphore.Weighted {
 	return s.(*semaphore.Weighted)
 }
 
-// lock waits for the lock of an object, until ctx ends.
+// lock acquires an object's lock. It fails if ctx ends first.
 func (l *locks) lock(ctx context.Context, object id.Object) (unlock func(), err error) {
 	s := l.of(object)
 	return func() { s.Release(1) }, s.Acquire(ctx, 1)

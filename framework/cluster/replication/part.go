@@ -15,14 +15,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// maxPartBytes is about how much a part has at most, beside the bytes of files.
+// maxPartBytes is the approximate size limit of a part, excluding file contents.
 const maxPartBytes = 8 << 20
 
 // partRequest requests the changes that a station's replica has after Since.
 type partRequest struct {
 	Object id.Object   `json:"object"`
 	Since  lineage.Tip `json:"since"`
-	Home   bool        `json:"home"` // the object's home asks, or the station itself; others need what the home has
+	Home   bool        `json:"home"` // the requester is the object's home or the station itself; others may only read from the home
 }
 
 // part serves a replica that is catching up with this station, or a new home that needs this station's replica.
@@ -33,7 +33,8 @@ func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (
 	}
 	c.mu.Unlock()
 	if !c.objectState(q.Object).open && !q.Home {
-		return kernel.Part{}, errs.New(errs.Unavailable, codeNotHome, "The station %q has not begun to run the object %q.", c.Station, q.Object)
+		return kernel.Part{}, errs.New(errs.Unavailable, codeNotHome, "The station %q has not begun to run the object %q.",
+			c.Station, q.Object)
 	}
 	if q.Since.Position > 0 {
 		tip, err := c.Dispatch.Tip(ctx, q.Object)
@@ -44,10 +45,10 @@ func (c *Replicator) part(ctx context.Context, from id.Station, q partRequest) (
 	return c.Dispatch.Part(ctx, q.Object, q.Since, maxPartBytes)
 }
 
-// codeNotHome is the code of the error of a station that has not begun to run an object.
+// codeNotHome is the error code of a station that has not opened the requested object.
 const codeNotHome = "not_home"
 
-// requestPart asks a station for a part, this one too.
+// requestPart requests a part from a station, which may be the local one.
 func (c *Replicator) requestPart(ctx context.Context, from id.Station, object id.Object, since lineage.Tip) (p kernel.Part, err error) {
 	l, _ := c.Registry.Ownership(object)
 	q := partRequest{object, since, l.Home == c.Station || from == c.Station}
@@ -84,7 +85,8 @@ func (c *Replicator) pull(ctx context.Context, object id.Object, from id.Station
 			tip, replace, staged.includes = lineage.Tip{}, true, p.To.CommitID()
 			continue
 		}
-		if p.More && tip.Position > 0 || tip.Misses(p.Forgotten) { // too much has changed for one commit, or it is not known what
+		// Start over if the changes do not fit in one commit, or if the peer no longer knows what has changed.
+		if p.More && tip.Position > 0 || tip.Misses(p.Forgotten) {
 			tip, replace = lineage.Tip{}, staged.replaces.Position > 0
 			staged.clear()
 			if !replace {
@@ -198,7 +200,12 @@ func (c *Replicator) fetchChanged(
 	}
 	for name, f := range own {
 		if !f.Deleted {
-			changes = append(changes, storage.FileChange{File: storage.File{Name: name, Time: time.Now().UTC(), Stamp: stamp, Deleted: true}})
+			changes = append(changes, storage.FileChange{File: storage.File{
+				Name:    name,
+				Time:    time.Now().UTC(),
+				Stamp:   stamp,
+				Deleted: true,
+			}})
 		}
 	}
 	return changes, nil
@@ -232,7 +239,7 @@ func (c *Replicator) drop(ctx context.Context, commit storage.Commit) {
 	defer cancel()
 	for _, f := range commit.Files {
 		if f.Upload != "" {
-			_ = c.Store.DropUpload(ctx, commit.Object, f.Upload) // it is gone by itself in an hour
+			_ = c.Store.DropUpload(ctx, commit.Object, f.Upload) // an upload expires after an hour anyway
 		}
 	}
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// positionsItem gives the item that tells a station the positions that have changed since it was told
-// last. Each is a commit that changes nothing and stands on itself. The caller holds c.mu, so the
-// item stands in the queue behind all commits up to these positions.
+// positionsItem returns an item with the positions that have changed since the last announcement to the peer. Each
+// position is encoded as an empty commit that is its own predecessor. The caller holds c.mu, so the item is queued
+// after all commits up to these positions.
 func (c *Replicator) positionsItem(q *queue) item {
 	i := item{at: time.Now(), announces: c.changes, losses: q.losses}
 	if q.announced == c.changes {
@@ -20,21 +20,26 @@ func (c *Replicator) positionsItem(q *queue) item {
 	var commits []storage.Commit
 	for name, o := range c.objects {
 		if o.open && o.change > q.announced {
-			commits = append(commits, storage.Commit{Object: name, Position: uint64(o.at.Position), Sequence: uint64(o.at.Position), Incarnation: o.at.Session})
+			commits = append(commits, storage.Commit{
+				Object:      name,
+				Position:    uint64(o.at.Position),
+				Sequence:    uint64(o.at.Position),
+				Incarnation: o.at.Session,
+			})
 		}
 	}
 	i.body = c.encode(commits)
 	return i
 }
 
-// compare asks a station for the positions of all objects that it is the home of, once it has
-// become active: this station may have been started since, or may have just joined.
+// compare requests the positions of all of a peer's objects, and schedules the replicas that differ to catch up. It
+// runs when the peer becomes active, because this station may have restarted or just joined.
 func (c *Replicator) compare(home id.Station) {
 	ctx, cancel := context.WithTimeout(c.ctx, tick)
 	defer cancel()
 	var a positionsResponse
 	if err := c.Peers.Request(ctx, home, positionsPath, struct{}{}, &a); err != nil {
-		return // asked again in a second
+		return // retried at the next tick
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -46,10 +51,10 @@ func (c *Replicator) compare(home id.Station) {
 	c.heard[home] = a.All
 }
 
-// positionsResponse answers compare.
+// positionsResponse is the response to the request of compare.
 type positionsResponse struct {
 	At  map[id.Object]lineage.CommitID `json:"at"`
-	All bool                           `json:"all"` // the station has begun all epochs that it has to begin
+	All bool                           `json:"all"` // the station has started the epochs of all its objects
 }
 
 func (c *Replicator) positions(context.Context, id.Station, struct{}) (positionsResponse, error) {

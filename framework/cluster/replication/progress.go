@@ -15,14 +15,15 @@ func (c *Replicator) SyncProgress() SyncProgress {
 	return c.syncProgress
 }
 
-// updateProgress finds out whether the station is ready. The caller holds c.mu.
+// updateProgress determines whether the initial sync is done. The caller holds c.mu.
 func (c *Replicator) updateProgress(active []id.Station) {
 	c.syncProgress.Waits = slices.DeleteFunc(slices.Clone(active), func(name id.Station) bool { return c.heard[name] })
-	c.compared = c.compared || time.Since(c.startedAt) > restartTimeout && len(c.syncProgress.Waits) == 0 // before, others may not be active yet
+	// Wait for restartTimeout first, because peers may not be active yet right after the start.
+	c.compared = c.compared || time.Since(c.startedAt) > restartTimeout && len(c.syncProgress.Waits) == 0
 	c.syncProgress.Done = c.syncProgress.Done || c.compared && c.syncProgress.Copied == c.syncProgress.Objects && !c.copyingConflict.Load()
 }
 
-// countSynced notes what an object has caught up on.
+// countSynced adds the size of a commit to the sync progress.
 func (c *Replicator) countSynced(commit *storage.Commit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

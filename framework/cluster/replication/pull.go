@@ -10,27 +10,29 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// maxConcurrentPulls is how many objects catch up at once.
+// maxConcurrentPulls limits how many objects catch up at once.
 const maxConcurrentPulls = 8
 
 // pulls holds the objects that have to catch up. Replicator.mu guards it.
 type pulls struct {
 	wanted  map[id.Object]*wanted
-	waiting []id.Object        // of wanted, in the order in which they begin
-	more    *sync.Cond         // there are, or Run ends
-	behind  map[id.Station]int // how many of wanted have each home
+	waiting []id.Object        // keys of wanted, in the order in which they will start
+	more    *sync.Cond         // signaled when waiting grows or Run ends
+	behind  map[id.Station]int // number of wanted objects per home
 }
 
 type wanted struct {
-	home  id.Station // that said so
+	home  id.Station // the home that reported newer commits
 	first bool       // it counts for SyncProgress: it was behind when the station started
-	again bool       // the home has told of more since the attempt began
-	epoch uint64     // the latest of which a home has told
-	// last is closed when an attempt has ended for which commits of the home wait, see catchUpOne; nil in others.
+	again bool       // the home has reported more commits since the attempt started
+	epoch uint64     // the latest epoch that a home has reported
+	// last is non-nil only during the final attempt, and is closed when that ends. New commits wait for it; see
+	// catchUpOne.
 	last chan struct{}
 }
 
-// scheduleCatchUp has an object catch up with its home, which has told of an epoch. The caller holds c.mu.
+// scheduleCatchUp schedules an object to catch up with its home, which has reported the given epoch. The caller holds
+// c.mu.
 func (c *Replicator) scheduleCatchUp(object id.Object, home id.Station, epoch uint64) {
 	p := &c.pulls
 	if w := p.wanted[object]; w != nil {
@@ -51,7 +53,7 @@ func (p *pulls) enqueue(object id.Object) {
 	p.more.Signal()
 }
 
-// catchUp has the objects that are wanted catch up, one after the other, until Run ends.
+// catchUp is a worker that catches up the scheduled objects one at a time, until Run ends.
 func (c *Replicator) catchUp() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -71,8 +73,8 @@ func (c *Replicator) catchUp() {
 	}
 }
 
-// catchUpOne has an object catch up. What the home commits meanwhile is missing afterwards, so a busy home
-// would always be ahead: a second attempt gets that, and what is committed then waits in storeOne.
+// catchUpOne catches up one object. An attempt misses the commits that the home makes meanwhile, so a busy home would
+// always stay ahead. A second, final attempt therefore fetches those, while newer commits wait in storeOne.
 func (c *Replicator) catchUpOne(object id.Object) {
 	wanted, err := c.catchUpWithHome(c.ctx, object)
 	c.mu.Lock()
@@ -86,13 +88,14 @@ func (c *Replicator) catchUpOne(object id.Object) {
 		close(w.last)
 		w.last = nil
 	}
-	if l, _ := c.Registry.Ownership(object); err == nil && !wanted && w.epoch > l.Epoch { // else nobody would tell of it again
+	// Retry until the registry has the epoch, because the home will not report it again.
+	if l, _ := c.Registry.Ownership(object); err == nil && !wanted && w.epoch > l.Epoch {
 		err = errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", w.epoch)
 	}
 	if err != nil {
 		c.Log.Debug("a replica has not caught up yet", "object", object, "error", err)
 		after := tick
-		if errs.From(err).Code == codeNotHome { // it is about to begin
+		if errs.From(err).Code == codeNotHome { // the home is about to open the object
 			after = yieldTimeout
 		}
 		time.AfterFunc(after, func() {
@@ -126,14 +129,14 @@ func (c *Replicator) catchUpWithHome(ctx context.Context, object id.Object) (wan
 	switch {
 	case !known && l.Epoch == 0:
 		return true, errs.New(errs.Unavailable, "", "The registry has not heard yet of the object %q.", object)
-	case !known, l.Home == c.Station: // it was deleted, or this station is about to begin
+	case !known, l.Home == c.Station: // the object was deleted, or this station is about to open it
 		return false, nil
 	}
 	tip, err := c.tip(ctx, object)
 	switch {
 	case err != nil:
 		return true, err
-	case c.objectState(object).open: // it may still write
+	case c.objectState(object).open: // this station may still write to it
 		return true, errs.New(errs.Unavailable, "", "The object %q has not stopped here yet.", object)
 	case tip.Position.Epoch() > l.StartedEpoch:
 		return true, errs.New(errs.Unavailable, "", "The registry has not heard yet of epoch %d.", tip.Position.Epoch())

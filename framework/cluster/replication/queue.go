@@ -12,46 +12,46 @@ import (
 )
 
 const (
-	// maxQueueBytes is the most that waits for one station. It catches up on what comes beyond that.
+	// maxQueueBytes limits the size of a peer's queue. Further commits are dropped, and the peer catches up on them
+	// later.
 	maxQueueBytes = 16 << 20
-	// itemBytes is what an item takes in memory beside its body.
+	// itemBytes is the memory overhead of an item, in addition to its body.
 	itemBytes = 64
-	// maxRequestBytes is how much a request carries, unless one item has more.
+	// maxRequestBytes limits the size of a request, unless a single item is larger.
 	maxRequestBytes = 4 << 20
-	// batchInterval is the least time from one request to the next, unless much waits. It is what a
-	// crash of the home may cost, and keeps the home from sending a request for each commit.
+	// batchInterval is the minimum time between two requests, unless there is a backlog. It avoids one request per
+	// commit, at the price that a crash of the home can lose the commits of one interval.
 	batchInterval = 20 * time.Millisecond
 )
 
 // queue holds the commits that a peer has not stored yet. Replicator.mu guards it.
 type queue struct {
 	to     id.Station
-	wake   chan struct{} // holds one while there are items; closed when the station is removed
-	active bool          // the station answers; else it catches up later
+	wake   chan struct{} // signaled while there are items; closed when the peer is removed
+	active bool          // the peer responds; otherwise it catches up later
 
-	items         []item // those on their way are not among them
-	bytes         int    // of all items, also of those on their way
+	items         []item // excludes items in flight
+	bytes         int    // size of all items, including those in flight
 	inFlightSince time.Time
 
 	announced   uint64    // the peer knows all positions up to this value of Replicator.changes
-	announcing  bool      // an item with positions is in the queue or on its way
-	behindSince time.Time // when the station began to lack something that is not in the queue; zero if it lacks nothing
-	losses      uint64    // counts what was not put into the queue, or did not arrive
+	announcing  bool      // an item with positions is queued or in flight
+	behindSince time.Time // since when the peer lacks commits that are not in the queue; zero if it lacks none
+	losses      uint64    // number of items that were dropped or not delivered
 
-	catchUps uint64 // parts that the station has asked for
+	catchUps uint64 // number of parts that the peer has requested
 }
 
-// item is some commits as they travel, the same bytes in all queues.
+// item is a batch of encoded commits. All queues share its body.
 type item struct {
 	body      []byte
-	at        time.Time // of the first commit
+	at        time.Time // time of the first commit
 	announces uint64    // nonzero for positions: up to this value of Replicator.changes
 
-	losses uint64 // of the queue when the positions were read
+	losses uint64 // queue.losses when the positions were read
 }
 
-// Committed sends commits of objects that this station is the home of, in their order. It never
-// waits.
+// Committed queues commits of this station's objects for its peers, in order. It never waits for a peer.
 func (c *Replicator) Committed(commits []storage.Commit) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -67,11 +67,12 @@ func (c *Replicator) Committed(commits []storage.Commit) {
 			o.sessions, after = commit.Runs, lineage.CommitIDAt(after.Position, commit.Runs)
 		}
 		if at := after.Position; at.Number() != max(before.Position.Number(), 1)+1 {
-			before = lineage.CommitID{Position: at - 1, Session: after.Session} // storage has an unreported commit in between; the replicas will catch up on it
+			// Storage has an unreported commit in between. The replicas will catch up on it.
+			before = lineage.CommitID{Position: at - 1, Session: after.Session}
 		}
 		c.changes++
 		o.at, o.change = after, c.changes
-		commit.Sequence, commit.Incarnation, commit.RequestID = uint64(before.Position), before.Session, "" // see follow
+		commit.Sequence, commit.Incarnation, commit.RequestID = uint64(before.Position), before.Session, "" // see encode
 	}
 	c.enqueue(item{at: time.Now(), body: c.encode(sent)})
 }
@@ -86,7 +87,7 @@ func (c *Replicator) encode(commits []storage.Commit) []byte {
 	return b
 }
 
-// enqueue puts an item into all queues. The caller holds c.mu.
+// enqueue adds an item to all queues. The caller holds c.mu.
 func (c *Replicator) enqueue(i item) {
 	for _, q := range c.queues {
 		if !q.active || q.bytes > 0 && q.bytes+len(i.body)+itemBytes > maxQueueBytes {
@@ -106,7 +107,7 @@ func (q *queue) put(i item) {
 	}
 }
 
-// lose notes that the station has to catch up on something of that time.
+// lose records that the peer has to catch up on a commit made at the given time.
 func (q *queue) lose(at time.Time) {
 	q.losses++
 	if q.behindSince.IsZero() || at.Before(q.behindSince) {
@@ -114,7 +115,7 @@ func (q *queue) lose(at time.Time) {
 	}
 }
 
-// clear gives up what waits: without what was lost before it, the station cannot store it.
+// clear drops all queued items, because the peer cannot store them without the lost commits that precede them.
 func (q *queue) clear() {
 	for _, i := range q.items {
 		q.lose(i.at)
@@ -123,8 +124,7 @@ func (q *queue) clear() {
 	q.items, q.announcing = nil, false
 }
 
-// updateQueues has a queue for each other station of the cluster, and tells those that answer how far this
-// station's objects are.
+// updateQueues maintains one queue per peer, and announces the positions of this station's objects to the active peers.
 func (c *Replicator) updateQueues() {
 	active, members := c.Peers.Active(), map[id.Station]bool{}
 	c.mu.Lock()
@@ -141,7 +141,7 @@ func (c *Replicator) updateQueues() {
 			q.clear()
 			delete(c.heard, name)
 		}
-		if !members[name] { // it was removed
+		if !members[name] { // the peer was removed
 			delete(c.queues, name)
 			close(q.wake)
 			continue
@@ -157,7 +157,7 @@ func (c *Replicator) updateQueues() {
 	c.updateProgress(active)
 }
 
-// Flush waits until the stations that answer have all commits that were made so far, or ctx ends.
+// Flush waits until the active peers have all commits made so far, or until ctx ends.
 func (c *Replicator) Flush(ctx context.Context) {
 	waiting := func() bool {
 		c.mu.Lock()
@@ -174,7 +174,7 @@ func (c *Replicator) Flush(ctx context.Context) {
 	}
 }
 
-// send sends what is in the queue, one request at a time.
+// send delivers the items of a queue, one request at a time.
 func (c *Replicator) send(q *queue) {
 	for {
 		select {
@@ -211,7 +211,7 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// dequeue takes out what goes with the next request, and reports whether more waits than that.
+// dequeue removes the items for the next request, and reports whether more are waiting.
 func (c *Replicator) dequeue(q *queue) (items []item, more bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -227,7 +227,7 @@ func (c *Replicator) dequeue(q *queue) (items []item, more bool) {
 	return items, len(q.items) > 0
 }
 
-// bodies puts the bodies of items together.
+// bodies concatenates the bodies of items.
 func bodies(items []item) []byte {
 	all := make([][]byte, len(items))
 	for i := range items {
@@ -236,12 +236,12 @@ func bodies(items []item) []byte {
 	return slices.Concat(all...)
 }
 
-// storeResponse answers commits and positions.
+// storeResponse is the response to a request with commits and positions.
 type storeResponse struct {
-	Behind int `json:"behind"` // objects that the station has to catch up on with who asks
+	Behind int `json:"behind"` // number of the sender's objects that the receiver has to catch up on
 }
 
-// sent notes what became of a request.
+// sent records the outcome of a request.
 func (c *Replicator) sent(q *queue, items []item, a storeResponse, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -263,22 +263,22 @@ func (c *Replicator) sent(q *queue, items []item, a storeResponse, err error) {
 			}
 		}
 	}
-	clear(items) // the queue may still have their place
+	clear(items) // the queue may still share the backing array
 	q.inFlightSince = time.Time{}
 	if err != nil {
 		q.clear()
 	}
 }
 
-// Lag says how far another station is behind this one, in what this one is the home of.
+// Lag describes how far a peer's replicas of this station's objects are behind.
 type Lag struct {
-	Time      time.Duration // since the oldest commit that the station has not stored
-	Bytes     int           // that wait to be sent or to be answered
-	CatchUps  uint64        // how often the station has asked for what it had missed
+	Time      time.Duration // age of the oldest commit that the peer has not stored
+	Bytes     int           // bytes that are queued or in flight
+	CatchUps  uint64        // number of catch-up requests from the peer
 	Conflicts int           // unresolved conflicts from the peer that are stored here
 }
 
-// Lag gives that of each other station of the cluster.
+// Lag returns the replication lag of each peer.
 func (c *Replicator) Lag() map[id.Station]Lag {
 	aside := map[id.Station]int{}
 	for _, a := range c.LocalConflicts() {
@@ -301,7 +301,7 @@ func (c *Replicator) Lag() map[id.Station]Lag {
 	return all
 }
 
-// earlier gives the earlier of two times, of which each may be unknown.
+// earlier returns the earlier of two times, ignoring a zero time.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b

@@ -25,7 +25,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Registry says who runs each object. *registry.Registry is one.
+// Registry provides the home of each object. *registry.Registry implements it.
 type Registry interface {
 	Ownership(object id.Object) (lineage.Ownership, bool)
 	Ownerships() map[id.Object]lineage.Ownership
@@ -46,7 +46,7 @@ type Dispatch interface {
 	Join(ctx context.Context, object id.Object, b kernel.Branch) (joined bool, err error)
 }
 
-// Store is what else is needed of this station's storage.
+// Store is the part of this station's storage that a Replicator uses directly.
 type Store interface {
 	Boot(ctx context.Context) (storage.Boot, error)
 	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
@@ -57,11 +57,11 @@ type Store interface {
 	DropUpload(ctx context.Context, object id.Object, upload string) error
 }
 
-// Peers are the other stations. *cluster.Node is one.
+// Peers provides access to the other stations. *cluster.Node implements it.
 type Peers interface {
 	// Request calls one of a peer's handlers. A []byte is sent as it is, and any other value as JSON.
 	Request(ctx context.Context, to id.Station, path string, request, response any) error
-	// Active gives the stations that answer.
+	// Active returns the peers that currently respond.
 	Active() []id.Station
 	// Fetch reads a file of a peer's replica. Reading fails if the content does not match the hash.
 	Fetch(ctx context.Context, to id.Station, object id.Object, file, hash string) (io.ReadCloser, error)
@@ -76,61 +76,68 @@ type Options struct {
 	Store    Store
 	Peers    Peers
 	Log      *slog.Logger
-	Changes  *changefeed.Feed // is told which objects have another home; nil for nobody
+	Changes  *changefeed.Feed // is notified when an object's home changes; may be nil
 
 	// Finishing reports whether an object has work in progress that a move should wait for. It may be nil.
 	Finishing func(id.Object) bool
 }
 
-// Replicator are those of all objects on this station, and what the other stations lack of them. Its
-// methods are safe for concurrent use.
+// Replicator maintains this station's replicas, and sends the commits of its objects to the peers. Its methods are safe
+// for concurrent use.
 type Replicator struct {
 	Options
-	branches, pulling, writing locks // of objects; who needs several takes them in this order
+	branches, pulling, writing locks // per-object locks; acquire them in this order
 	starts                     batch[lineage.EpochStart, struct{}]
-	starting                   singleflight.Group // of objects whose epochs are being begun
+	starting                   singleflight.Group // merges concurrent epoch starts of an object
 
 	renaming        sync.Mutex    // keeps a listing of Folder from missing a file that is being renamed
 	branchWork      chan struct{} // see wakeBranches
-	copyingConflict atomic.Bool   // the station is not ready meanwhile
+	copyingConflict atomic.Bool   // a conflict is being copied, so the station is not ready yet
 
-	current   chan struct{}   // closed when the registry here has what was decided before Run began, see sync
-	running   chan struct{}   // closed when Run has begun, as are
-	ctx       context.Context //nolint:containedctx // Run's, for what goes on when who asked for it is gone
+	current   chan struct{}   // closed once the local registry has caught up after the start; see sync
+	running   chan struct{}   // closed once Run has set ctx and startedAt
+	ctx       context.Context //nolint:containedctx // the context of Run, for work that outlives its caller
 	startedAt time.Time
 	tasks     sync.WaitGroup
 
 	mu           sync.Mutex
 	objects      map[id.Object]*object
-	changes      uint64 // counts commits of objects that are open here, from 1: an item with positions has it
+	changes      uint64 // counts the commits of open objects, from 1; see item.announces
 	queues       map[id.Station]*queue
 	pulls        pulls
 	yieldBatches map[id.Station]*batch[uint64, map[id.Object]lineage.CommitID]
-	unreachable  map[id.Station]time.Time // when stations that are not active were asked in vain last, see ask
-	heard        map[id.Station]bool      // active stations that have told the positions of all their objects
+	unreachable  map[id.Station]time.Time // when each inactive station last failed to respond; see allResponded
+	heard        map[id.Station]bool      // active stations that have reported the positions of all their objects
 	syncProgress SyncProgress
 
-	compared bool // all active stations have been heard since the start
+	compared bool // all active stations have reported their positions since the start
 }
 
 // object is the known state of this station's replica of an object.
 type object struct {
 	at       lineage.CommitID
-	sessions string // as the other stations were told
+	sessions string // the write sessions as last sent to the peers
 	known    bool   // at is valid; false until the replica has been read
-	open     bool   // this station is the home and has begun the epoch
-	epoch    uint64 // that it has begun
-	yielded  uint64 // the latest epoch for which a home has asked this station to stop; it takes no commits of earlier ones
+	open     bool   // this station is the home and has started the epoch
+	epoch    uint64 // the epoch that it has started
+	yielded  uint64 // the latest epoch that this station has yielded to; it rejects commits of earlier ones
 	change   uint64 // the value of Replicator.changes at its last commit here
-	saved    bool   // begin has saved a branch, see wakeIfSaved
+	saved    bool   // startEpoch has saved a branch; see wakeIfSaved
 }
 
 // New returns a station's Replicator. It does nothing until Run is called.
 func New(o Options) *Replicator {
 	c := &Replicator{
-		Options: o, current: make(chan struct{}), running: make(chan struct{}), changes: 1, objects: map[id.Object]*object{}, queues: map[id.Station]*queue{},
-		yieldBatches: map[id.Station]*batch[uint64, map[id.Object]lineage.CommitID]{}, unreachable: map[id.Station]time.Time{}, heard: map[id.Station]bool{},
-		pulls: pulls{wanted: map[id.Object]*wanted{}, behind: map[id.Station]int{}},
+		Options:      o,
+		current:      make(chan struct{}),
+		running:      make(chan struct{}),
+		changes:      1,
+		objects:      map[id.Object]*object{},
+		queues:       map[id.Station]*queue{},
+		yieldBatches: map[id.Station]*batch[uint64, map[id.Object]lineage.CommitID]{},
+		unreachable:  map[id.Station]time.Time{},
+		heard:        map[id.Station]bool{},
+		pulls:        pulls{wanted: map[id.Object]*wanted{}, behind: map[id.Station]int{}},
 	}
 	c.branchWork = make(chan struct{}, 1)
 	c.pulls.more = sync.NewCond(&c.mu)
@@ -143,15 +150,16 @@ func New(o Options) *Replicator {
 }
 
 const (
-	// tick is how often positions are told and failed attempts repeated.
+	// tick is the interval at which positions are announced and failed attempts are retried.
 	tick = time.Second
-	// registryTimeout is how long a change of the registry may take.
+	// registryTimeout limits the duration of a registry change.
 	registryTimeout = 10 * time.Second
-	// syncTimeout is how long a station that starts waits for a leader.
+	// syncTimeout is how long a starting station waits for a leader.
 	syncTimeout = 3 * time.Second
 )
 
-// Run sends, asks and begins until ctx ends. It gives an error if storage cannot list its objects.
+// Run replicates objects and starts their epochs until ctx ends. It returns an error if storage cannot list its
+// objects.
 func (c *Replicator) Run(ctx context.Context) error {
 	boot := c.boot(ctx)
 	if err := c.scanReplicas(ctx, false); err != nil {
@@ -173,19 +181,20 @@ func (c *Replicator) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case <-every.C:
 		}
-		if now := c.boot(ctx); now != 0 && now != boot && c.scanReplicas(ctx, true) == nil { // it may have commits of which it did not say so
+		// After a restart, storage may have commits that it never reported.
+		if now := c.boot(ctx); now != 0 && now != boot && c.scanReplicas(ctx, true) == nil {
 			boot = now
 		}
 	}
-	c.mu.Lock() // nobody begins a task from now on
+	c.mu.Lock() // no new task starts after this
 	c.pulls.more.Broadcast()
 	c.mu.Unlock()
 	c.tasks.Wait()
 	return nil
 }
 
-// sync has the registry here catch up after a start. It may lack that an object has moved: after a power
-// cut at all stations two homes would write. Without a leader the station goes on with what it knows.
+// sync brings the local registry up to date after a start. The cache may have missed that an object moved, so after a
+// power cut on all stations, two homes would write. Without a leader, the station continues with its cache.
 func (c *Replicator) sync() {
 	defer close(c.current)
 	ctx, cancel := context.WithTimeout(c.ctx, syncTimeout)
@@ -195,7 +204,7 @@ func (c *Replicator) sync() {
 	}
 }
 
-// boot is that of storage, 0 while it does not answer.
+// boot returns the boot number of storage, or 0 if storage does not respond.
 func (c *Replicator) boot(ctx context.Context) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, tick)
 	defer cancel()
@@ -233,7 +242,7 @@ func (c *Replicator) scanReplicas(ctx context.Context, again bool) error {
 	}
 }
 
-// object gives what is known of an object. The caller holds c.mu.
+// object returns the state of an object, creating it if necessary. The caller holds c.mu.
 func (c *Replicator) object(name id.Object) *object {
 	o := c.objects[name]
 	if o == nil {
@@ -243,14 +252,14 @@ func (c *Replicator) object(name id.Object) *object {
 	return o
 }
 
-// objectState gives what is known of an object now.
+// objectState returns a copy of an object's current state.
 func (c *Replicator) objectState(name id.Object) object {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return *c.object(name)
 }
 
-// Handlers are what other stations ask, see cluster.Service.
+// Handlers returns the handlers for requests from peers. See cluster.Service.
 func (c *Replicator) Handlers() map[string]fanout.Handler {
 	all := map[string]fanout.Handler{
 		storePath:     c.store,
@@ -276,7 +285,7 @@ func (c *Replicator) Handlers() map[string]fanout.Handler {
 	return all
 }
 
-// The paths of what stations ask each other.
+// Request paths of the handlers.
 const (
 	storePath     = "/replication/commits"
 	positionsPath = "/replication/positions"

@@ -24,7 +24,7 @@ import (
 // The extension says what state the branch is in.
 const (
 	draftFile    = ".draft" // being written
-	pendingFile  = ".open"  // complete, but neither joined into this station's replica nor stored here as a conflict
+	pendingFile  = ".open"  // complete, but neither merged into this station's replica nor stored here as a conflict
 	conflictFile = ".tar"   // a conflict
 	resolvedFile = ".done"  // the tombstone of a conflict that was applied or discarded; empty
 )
@@ -130,7 +130,7 @@ func (c *Replicator) writeSaved(b Branch, kind string, write func(*os.File) erro
 	return c.rename(f.Name(), c.file(b, kind))
 }
 
-// savedRequest asks a station for the bytes of a branch that it has saved.
+// savedRequest requests a piece of a saved branch's file, starting at offset From.
 type savedRequest struct {
 	Branch Branch `json:"branch"`
 	Kind   string `json:"kind"` // pendingFile or conflictFile
@@ -157,7 +157,7 @@ func (c *Replicator) fetchSaved(ctx context.Context, from id.Station, b Branch, 
 	})
 }
 
-// savedPiece answers fetchSaved; nothing stands for the end.
+// savedPiece handles the requests of fetchSaved. An empty response marks the end of the file.
 func (c *Replicator) savedPiece(_ context.Context, _ id.Station, q savedRequest) ([]byte, error) {
 	if !slices.Contains(c.saved()[q.Kind], q.Branch) {
 		return nil, errs.New(errs.NotFound, "", "The station %q has not saved the branch %q.", c.Station, q.Branch.Name())
@@ -198,9 +198,11 @@ func tipOf(c lineage.Replica) (tip lineage.Tip, err error) {
 	return tip, err
 }
 
-// unlogged gives the log entries of a branch that the object has not got yet: of stations that were cut off
-// together, each has those of the others too.
-func (c *Replicator) unlogged(ctx context.Context, object id.Object, shared lineage.Replica, entries []storage.Entry) ([]storage.Entry, error) {
+// unlogged returns the log entries of a branch that the object does not have yet. Stations that were cut off together
+// each have the others' entries too.
+func (c *Replicator) unlogged(
+	ctx context.Context, object id.Object, shared lineage.Replica, entries []storage.Entry,
+) ([]storage.Entry, error) {
 	since, err := tipOf(shared)
 	logged := map[id.Entry]bool{}
 	for more := true; more && err == nil; {
@@ -214,14 +216,14 @@ func (c *Replicator) unlogged(ctx context.Context, object id.Object, shared line
 	return slices.DeleteFunc(slices.Clone(entries), func(e storage.Entry) bool { return logged[e.ID] }), err
 }
 
-// Content is what a branch has changed.
+// Content holds the changes of a branch.
 type Content struct {
 	State   []storage.StateChange
 	Files   []storage.FileChange
 	Entries []storage.Entry
 
-	Forgotten hlc.Time // deletions up to it are missing
-	Sessions  string   // of the replica; see lineage.Tip
+	Forgotten hlc.Time // deletions up to this time are missing
+	Sessions  string   // the replica's write sessions; see lineage.Tip
 	Base      uint64   // the number of the commit that the changes follow
 }
 
@@ -300,7 +302,7 @@ func (c *Replicator) readSaved(b Branch, kind string, upload func(io.Reader) (st
 	return s.Content, errors.Join(err, f.Close())
 }
 
-// sink takes the changes out of an archive.
+// sink is an archive.Sink that collects the changes of a branch.
 type sink struct {
 	Content
 	upload func(io.Reader) (storage.Upload, error)

@@ -16,11 +16,11 @@ import (
 // snapshot stages a complete download of an object that will replace this station's replica. The replica stays intact until
 // the last part has arrived: all replicas may be replaced at the same time, and the source may lose its disk meanwhile.
 type snapshot struct {
-	replaces lineage.CommitID // of the replica
+	replaces lineage.CommitID // the head of the replica
 	includes lineage.CommitID // a commit that the download must contain, or changes of the replica would be lost
 
 	file  *os.File // holds all parts but the last; nil while there are none
-	sizes []int    // of the parts in the file
+	sizes []int    // size of each part in the file
 }
 
 // stage appends a part to the snapshot's temporary file in dir.

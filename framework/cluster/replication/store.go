@@ -16,16 +16,16 @@ import (
 )
 
 const (
-	// storeTimeout is how long an object may hold up the answer to commits of others.
+	// storeTimeout is how long one object may delay the response to a request that also has commits of other objects.
 	storeTimeout = 5 * time.Second
-	// holdTimeout is the same for an object that is about to have caught up: if it needs the bytes of a large file
-	// for that, others do not wait for these.
+	// holdTimeout is like storeTimeout for an object that has almost caught up. It is short so that other objects do
+	// not wait while this one downloads a large file.
 	holdTimeout = 500 * time.Millisecond
-	// maxConcurrentStores is how many objects are written at once.
+	// maxConcurrentStores limits how many objects are written at once.
 	maxConcurrentStores = 64
 )
 
-// store answers what a home sends: commits of its objects, and their positions.
+// store handles a request with commits and positions from a home.
 func (c *Replicator) store(ctx context.Context, from id.Station, request []byte) (any, error) {
 	commits, err := kernelside.DecodeCommits(request)
 	if err != nil {
@@ -51,13 +51,14 @@ func (c *Replicator) store(ctx context.Context, from id.Station, request []byte)
 			return nil
 		})
 	}
-	_ = all.Wait() // there are no errors: what was not stored is wanted
+	_ = all.Wait() // never fails: objects that were not stored are scheduled to catch up
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return storeResponse{Behind: c.pulls.behind[from]}, nil
 }
 
-// storeOne stores commits of one object; epoch is that of the last one. It returns false if the replica has to catch up.
+// storeOne stores commits of one object. epoch is the last commit's epoch. It returns false if the replica has to catch
+// up.
 func (c *Replicator) storeOne(ctx context.Context, object id.Object, commits []storage.Commit, epoch uint64) bool {
 	if wait, catchesUp := c.isCatchingUp(object, epoch); wait != nil {
 		select {
@@ -84,8 +85,9 @@ func (c *Replicator) storeOne(ctx context.Context, object id.Object, commits []s
 	return c.write(ctx, object, now.at, all.Commit) == nil && whole
 }
 
-// isCatchingUp reports whether an object is catching up, which will bring what the home has committed so far, in an epoch. In the
-// last attempt what it commits then waits for the end for a moment, see catchUpOne.
+// isCatchingUp reports whether an object is catching up. If so, it makes sure that the catch-up also fetches the home's
+// latest commits, which belong to epoch. During the final attempt it instead returns a channel for new commits to wait
+// on; see catchUpOne.
 func (c *Replicator) isCatchingUp(object id.Object, epoch uint64) (end <-chan struct{}, catchesUp bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,8 +99,8 @@ func (c *Replicator) isCatchingUp(object id.Object, epoch uint64) (end <-chan st
 	return w.last, true
 }
 
-// isLate reports whether a commit is of a home that has lost the object: another one has begun, or
-// has asked this station to stop, or the object was deleted.
+// isLate reports whether a commit comes from a former home: another home has started an epoch or asked this station to
+// yield, or the object was deleted.
 func (c *Replicator) isLate(object id.Object, at lineage.Position, yielded uint64) bool {
 	l, known := c.Registry.Ownership(object)
 	return at.Epoch() < max(yielded, l.StartedEpoch) || !known && at.Epoch() <= l.Epoch && l.Epoch > 0
@@ -116,11 +118,11 @@ func (c *Replicator) write(ctx context.Context, object id.Object, before lineage
 	return nil
 }
 
-// coalesced is a commit that does what several did.
+// coalesced is a single commit with the effect of several.
 type coalesced struct {
 	storage.Commit
 	any  bool
-	keys map[string]int // where a key stands in State
+	keys map[string]int // index of each key in State
 }
 
 // coalesce combines the commits that follow at into one, which saves storage work: a replica does not need the intermediate states.
@@ -165,7 +167,7 @@ func (m *coalesced) add(c *storage.Commit) {
 		return
 	}
 	if m.keys == nil {
-		m.State, m.Entries = slices.Clone(m.State), slices.Clone(m.Entries) // the commit may be needed again
+		m.State, m.Entries = slices.Clone(m.State), slices.Clone(m.Entries) // do not modify the original commit, which may be needed again
 		m.keys = map[string]int{}
 		for i := range m.State {
 			m.keys[m.State[i].Key] = i
@@ -180,7 +182,7 @@ func (m *coalesced) add(c *storage.Commit) {
 		m.State = append(m.State, change)
 	}
 	m.Entries = append(m.Entries, c.Entries...)
-	m.Files = append(m.Files, c.Files...) // deletions of different files: one cannot come back in between
+	m.Files = append(m.Files, c.Files...) // only deletions, and of distinct files, because no file is created in between
 	m.Stamp, m.Position, m.Forget, m.Due = c.Stamp, c.Position, max(m.Forget, c.Forget), c.Due
 	m.Runs = cmp.Or(c.Runs, m.Runs)
 }

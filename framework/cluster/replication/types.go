@@ -10,7 +10,7 @@ import (
 type Conflict struct {
 	ID     string // also appears in the object's log
 	Object id.Object
-	From   id.Station // made the changes
+	From   id.Station // the station that made the changes
 	At     id.Station // one of the stations that store the conflict, preferably the object's home
 }
 
@@ -24,9 +24,9 @@ type ConflictChanges struct {
 // SyncProgress reports how far a station has caught up with its peers since it joined or restarted.
 type SyncProgress struct {
 	Done    bool
-	Objects int   // changed on the peers
+	Objects int   // number of objects that changed on the peers
 	Copied  int   // number of Objects copied so far
-	Bytes   int64 // copied so far
+	Bytes   int64 // bytes copied so far
 
 	Waits []id.Station // peers that have not reported their changes yet
 }

@@ -14,7 +14,8 @@ func (c *Replicator) Positions(ctx context.Context, object id.Object) map[id.Sta
 	defer cancel()
 	all := fanout.Gather(c.Peers.Active(), func(station id.Station) (position lineage.CommitID, known bool) {
 		var at map[id.Object]lineage.CommitID
-		err := c.Peers.Request(ctx, station, yieldPath, map[id.Object]uint64{object: 0}, &at) // not shared: others ask for epochs
+		// Bypass the batch, where a request for the same object may carry an epoch.
+		err := c.Peers.Request(ctx, station, yieldPath, map[id.Object]uint64{object: 0}, &at)
 		position, known = at[object]
 		return position, known && err == nil
 	})

@@ -18,8 +18,8 @@ import (
 const (
 	// restartTimeout is how long a restarted home waits to learn whether another replica is ahead.
 	restartTimeout = time.Second
-	// yieldTimeout is how long a station waits for a call that runs before it answers without that
-	// object; it is asked again.
+	// yieldTimeout is how long a station waits for a running call before it responds without that object. The new home
+	// then retries.
 	yieldTimeout = 100 * time.Millisecond
 )
 
@@ -64,9 +64,8 @@ func (c *Replicator) pollReplicas(ctx context.Context, object id.Object, l linea
 	}
 }
 
-// allResponded reports whether no other station is waited for. A station that is not active gets
-// restartTimeout all the same, since who has just come back from a partition knows of nobody that is
-// active; but not for each object anew.
+// allResponded reports whether pollReplicas can stop waiting. It waits restartTimeout even for inactive stations,
+// because after a partition no peer is known to be active yet. That wait is not repeated for each object.
 func (c *Replicator) allResponded(replicas map[id.Station]lineage.CommitID, start time.Time) bool {
 	active := c.Peers.Active()
 	c.mu.Lock()
