@@ -77,7 +77,7 @@ type Cluster interface {
 // Local describes this station. Both implementations need all of its fields.
 type Local struct {
 	Station  id.Station
-	Version  string // of the binary
+	Version  string // version of the binary
 	Folder   string // holds the station's cluster identity; it exists only on members
 	Settings cluster.Settings
 	Load     func(ctx context.Context) cluster.Report // measures the station; Member adds the replication fields
