@@ -20,14 +20,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// homeDown is the error of what a station surely did not get, since it does not answer.
+// homeDown returns the error for a request that was certainly not delivered, because the station does not respond.
 func homeDown(format string, args ...any) *errs.Error {
 	return errs.New(errs.Unavailable, "home_down", format, args...)
 }
 
-// ForwardHTTP passes a request on to another station, once, and gives its answer to w. Where it gives an
-// error, nothing was written to w: errs.Unavailable, home_down, for a request that has surely not
-// begun, and errs.Unknown, outcome_unknown, for one that may have run.
+// ForwardHTTP forwards a request to another station, without retries, and writes the response to w. After an error,
+// nothing was written to w. Errors: errs.Unavailable (home_down) if the request certainly did not start; errs.Unknown
+// (outcome_unknown) if it may have run.
 func (n *Node) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station) error {
 	o, err := n.find(to)
 	if err != nil {
@@ -43,8 +43,8 @@ func (n *Node) ForwardHTTP(w http.ResponseWriter, r *http.Request, to id.Station
 	return nil
 }
 
-// find gives another station. Errors: errs.NotFound if there is none of that name; errs.Unavailable
-// if it was removed and still has objects.
+// find returns a peer. Errors: errs.NotFound if there is no such station; errs.Unavailable if it was removed but still
+// has objects.
 func (n *Node) find(name id.Station) (*peer, error) {
 	switch o := n.peer(name); {
 	case o != nil:
@@ -55,7 +55,7 @@ func (n *Node) find(name id.Station) (*peer, error) {
 	return nil, errs.New(errs.NotFound, "no_such_station", "There is no other station %q in the cluster.", name)
 }
 
-// failed names the station in an error of its Peer.
+// failed wraps an error from a kernelside.Peer in one that names the station.
 func (o *peer) failed(err error) error {
 	if errs.Is(err, errs.Unavailable) {
 		e := homeDown("The station %q does not answer; nothing was changed.", o.id)
@@ -69,15 +69,14 @@ func unknown(station id.Station, err error) error {
 	return errs.Wrap(errs.Unknown, "cluster", err, "The station %q went away during the call, which may or may not have run.", station)
 }
 
-// forwardRequest is a call that a script makes of an object of another station.
+// forwardRequest is a script's call of an object on another station.
 type forwardRequest struct {
 	Call model.Call    `json:"call"`
-	Left time.Duration `json:"left"` // never a time of day, since clocks differ
+	Left time.Duration `json:"left"` // time until the deadline; relative, because clocks differ
 }
 
-// Forward makes a call of an object that another station runs, once. Errors: those of the call;
-// errs.NotFound for a station that is not in the cluster; errs.Unavailable if the call has surely
-// not begun; errs.Unknown if it may have run.
+// Forward calls an object on another station, without retries. Errors: those of the call; errs.NotFound if the station
+// is not in the cluster; errs.Unavailable if the call certainly did not start; errs.Unknown if it may have run.
 func (n *Node) Forward(ctx context.Context, to id.Station, c model.Call) (model.Result, error) {
 	o, err := n.find(to)
 	if err != nil {
@@ -96,22 +95,22 @@ func (n *Node) Forward(ctx context.Context, to id.Station, c model.Call) (model.
 	return res, err
 }
 
-// versionsRequest asks for the versions of an object with numbers between two.
+// versionsRequest requests the versions of an object with numbers between After and Before.
 type versionsRequest struct {
 	Object id.Object `json:"object"`
 	After  uint64    `json:"after"`
 	Before uint64    `json:"before"`
 }
 
-// Versions asks other stations for source versions of an object that this one has missed, and
-// gives those that they have, the oldest first. Errors: errs.Unavailable if nobody answers.
+// Versions requests the source versions of an object that this station has missed from its peers. It returns those that
+// they have, oldest first. Errors: errs.Unavailable if no peer responds.
 func (n *Node) Versions(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error) {
 	found := map[uint64]storage.Version{}
 	err := error(homeDown("No other station answers."))
 	for _, o := range *n.peers.Load() {
 		var versions []storage.Version
 		if failed := o.request(ctx, "/versions", versionsRequest{object, after, before}, &versions); failed != nil {
-			continue // the others may have them
+			continue // another peer may have them
 		}
 		err = nil
 		for _, v := range versions {
@@ -124,28 +123,29 @@ func (n *Node) Versions(ctx context.Context, object id.Object, after, before uin
 	return slices.SortedFunc(maps.Values(found), func(a, b storage.Version) int { return cmp.Compare(a.Number, b.Number) }), err
 }
 
-// propagationTimeout is how long a change waits for stations that have not heard of it.
+// propagationTimeout is how long a source change waits for the peers to apply it.
 const propagationTimeout = time.Second
 
-// followRequest asks whether a station runs a version of an object.
+// followRequest asks a station to respond once it runs a version of an object.
 type followRequest struct {
 	Object  id.Object `json:"object"`
 	Version uint64    `json:"version"`
 }
 
-// AwaitPeers waits until the other stations run a version of an object, so that its client may go on at any of them;
-// the version is 0 if the object is deleted. It waits for a moment at most: a station that hangs follows later.
+// AwaitPeers waits until all peers run a version of an object, so that the client can continue on any station. Version
+// 0 means that the object is deleted. It waits at most propagationTimeout; a slow peer catches up later.
 func (n *Node) AwaitPeers(ctx context.Context, object id.Object, version uint64) {
 	ctx, cancel := context.WithTimeout(ctx, propagationTimeout)
 	defer cancel()
 	var all sync.WaitGroup
 	for _, o := range *n.peers.Load() {
-		all.Go(func() { _ = o.request(ctx, "/follow", followRequest{object, version}, &struct{}{}) }) // it follows without being asked
+		// The error can be ignored, because the peer applies the change even without this request.
+		all.Go(func() { _ = o.request(ctx, "/follow", followRequest{object, version}, &struct{}{}) })
 	}
 	all.Wait()
 }
 
-// handlers are all that a station answers once it runs its objects.
+// handlers returns the handlers that a station serves once it runs its objects.
 func (a *Service) handlers() map[string]fanout.Handler {
 	all := map[string]fanout.Handler{
 		"/call": fanout.Typed(func(ctx context.Context, _ id.Station, f forwardRequest) (model.Result, error) {
@@ -168,8 +168,8 @@ func (a *Service) handlers() map[string]fanout.Handler {
 	return all
 }
 
-// peerHandler gives the handler of what a station asks this one itself. What concerns the registry has
-// the generation in its path, see other.requestRegistry.
+// peerHandler returns the handler for a peer's own requests, as opposed to forwarded ones. The paths of registry
+// requests include the generation; see peer.requestRegistry.
 func (n *Node) peerHandler(from id.Station) http.Handler {
 	own := map[string]fanout.Handler{
 		"/hello": fanout.Typed(n.handleHeartbeat), "/twin": fanout.Typed(n.handleDuplicateProbe), "/join": fanout.Typed(n.handleRejoin),
@@ -178,7 +178,7 @@ func (n *Node) peerHandler(from id.Station) http.Handler {
 			return n.change(ctx, c)
 		}),
 		n.me.path("/news"): fanout.Typed(func(ctx context.Context, _ id.Station, after uint64) (cluster.News, error) {
-			ctx, cancel := context.WithTimeout(ctx, lagTimeout) // this plugin may not have it yet either
+			ctx, cancel := context.WithTimeout(ctx, lagTimeout) // the local plugin may not have the change yet either
 			defer cancel()
 			return n.opts.Plugin.Watch(ctx, after)
 		}),
@@ -199,7 +199,7 @@ func (n *Node) peerHandler(from id.Station) http.Handler {
 		}
 		request, err := io.ReadAll(r.Body)
 		if err != nil {
-			panic(http.ErrAbortHandler) // the other station is gone
+			panic(http.ErrAbortHandler) // the peer has disconnected
 		}
 		a, err := response(r.Context(), from, request)
 		writeResponse(w, a, err)
@@ -209,7 +209,8 @@ func (n *Node) peerHandler(from id.Station) http.Handler {
 // path returns the request path for a registry operation in this station's generation.
 func (i *Identity) path(what string) string { return fmt.Sprintf("/%d%s", i.Generation, what) }
 
-// requestRegistry asks a station that must be of this one's generation: revisions of another one mean something else.
+// requestRegistry sends a request that only a peer of the same generation accepts, because revisions are not comparable
+// across generations.
 func (o *peer) requestRegistry(ctx context.Context, what string, request, response any) error {
 	return o.request(ctx, o.node.me.path(what), request, response)
 }
@@ -225,11 +226,11 @@ func writeResponse(w http.ResponseWriter, a any, err error) {
 		_, err = w.Write(b)
 	}
 	if err != nil {
-		panic(http.ErrAbortHandler) // the other station is gone, or must not take this for an answer
+		panic(http.ErrAbortHandler) // the peer has disconnected, or must not mistake this for a response
 	}
 }
 
-// wireError gives an error as it travels: without its cause, which is text only.
+// wireError prepares an error for JSON encoding by flattening its cause into text.
 func wireError(err error) *errs.Error {
 	e := *errs.From(err)
 	if e.Err != nil {

@@ -9,14 +9,14 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// maxClockSkew is how far a station's clock may be off.
+// maxClockSkew is how far a station's clock may differ from its peers' clocks.
 const maxClockSkew = time.Minute
 
-// heartbeat is what stations tell each other every second.
+// heartbeat is the message that stations exchange every second. The fields describe the sender.
 type heartbeat struct {
 	Location    location                `json:"place"`
 	Generation  uint64                  `json:"generation"`
-	Revision    uint64                  `json:"revision"` // of the registry
+	Revision    uint64                  `json:"revision"` // its registry revision
 	Follows     bool                    `json:"follows"`  // it hears the leader and has caught up
 	Serving     bool                    `json:"answers"`  // it serves requests; see Node.Serve
 	Leaving     bool                    `json:"leaves"`   // it accepts no more requests
@@ -24,23 +24,34 @@ type heartbeat struct {
 	ClockSkewed bool                    `json:"clock_is_off"`
 	Version     string                  `json:"version"`
 	Report      Report                  `json:"report"`
-	Peers       map[id.Station]location `json:"others"`  // as far as it knows
-	Reaches     []id.Station            `json:"reaches"` // those of them that answer it
+	Peers       map[id.Station]location `json:"others"`  // the last known location of each peer
+	Reaches     []id.Station            `json:"reaches"` // the peers that respond to it
 
 	Leads   bool          `json:"leads"`
-	Process uint64        `json:"process"` // a random number of the sender's process
+	Process uint64        `json:"process"` // a random ID of the sender's process
 	Me      sessionRecord `json:"me"`
-	Knows   sessionRecord `json:"knows"`  // what it remembers of the station that gets this
-	Has     session       `json:"has"`    // what that one remembers last, if the sender has it
+	Knows   sessionRecord `json:"knows"`  // what the sender remembers about the receiver
+	Has     session       `json:"has"`    // the sender's session that the receiver remembers, if the sender has it
 	Yields  bool          `json:"yields"` // the receiver must retire its voter ID; see Node.outvotes
 }
 
-// heartbeat gives what this station tells another one.
+// heartbeat builds the heartbeat for a peer.
 func (n *Node) heartbeat(ctx context.Context, to *peer) heartbeat {
 	status := n.status(ctx)
 	h := heartbeat{
-		Location: location{*n.address.Load(), n.since.Load()}, Generation: n.me.Generation, Revision: n.Registry.Revision(), Follows: status.Follows, Leads: status.Leads, Process: n.process,
-		Serving: n.service.Load() != nil, Leaving: n.leaving.Load(), ClockSkewed: n.clockSkewed(), Version: n.opts.Version, Report: n.report(ctx), Peers: map[id.Station]location{}, Reaches: n.Active(),
+		Location:    location{*n.address.Load(), n.since.Load()},
+		Generation:  n.me.Generation,
+		Revision:    n.Registry.Revision(),
+		Follows:     status.Follows,
+		Leads:       status.Leads,
+		Process:     n.process,
+		Serving:     n.service.Load() != nil,
+		Leaving:     n.leaving.Load(),
+		ClockSkewed: n.clockSkewed(),
+		Version:     n.opts.Version,
+		Report:      n.report(ctx),
+		Peers:       map[id.Station]location{},
+		Reaches:     n.Active(),
 	}
 	for name, o := range *n.peers.Load() {
 		h.Peers[name] = o.state().location
@@ -68,7 +79,7 @@ func (o *peer) sendHeartbeat() error {
 	}
 	var theirs heartbeat
 	var asked, answered time.Time
-	for said := false; !said; { // again if the station remembers something of this one that has just started
+	for said := false; !said; { // repeat until the peer has been sent the session and the result of compare
 		ours := o.node.heartbeat(ctx, o)
 		theirs, asked = heartbeat{}, o.node.opts.now()
 		if err := o.request(ctx, "/hello", ours, &theirs); err != nil {
@@ -98,7 +109,7 @@ func (o *peer) sendHeartbeat() error {
 	return nil
 }
 
-// observeHeartbeat learns from what a station says.
+// observeHeartbeat updates the known locations from a peer's heartbeat, and rejoins the cluster if necessary.
 func (n *Node) observeHeartbeat(from *peer, h *heartbeat) {
 	from.mu.Lock()
 	from.location = h.Location
@@ -109,7 +120,7 @@ func (n *Node) observeHeartbeat(from *peer, h *heartbeat) {
 	for name, p := range h.Peers {
 		if name == n.me.Station {
 			if since := n.since.Load(); p.Since >= since && p.Address != *n.address.Load() {
-				n.since.CompareAndSwap(since, p.Since+1) // this station's clock was ahead when it was there
+				n.since.CompareAndSwap(since, p.Since+1) // this station's clock was ahead when it had the old address
 			}
 			continue
 		}
@@ -122,14 +133,14 @@ func (n *Node) observeHeartbeat(from *peer, h *heartbeat) {
 	}
 }
 
-// probeJoinAddress asks who is at the address that the operator has given, where a station is not found. All
-// others may have got new addresses.
+// probeJoinAddress checks which station is at Settings.Join while a peer is unreachable, because all peers may have new
+// addresses.
 func (n *Node) probeJoinAddress() {
 	if n.opts.Settings.Join == "" {
 		return
 	}
 	others := *n.peers.Load()
-	lost := len(others) == 0 // then the address is perhaps one of another cluster
+	lost := len(others) == 0 // without peers, the address may belong to another cluster
 	for _, o := range others {
 		lost = lost || !o.state().active()
 	}
@@ -141,7 +152,9 @@ func (n *Node) probeJoinAddress() {
 	conn, err := dial(ctx, n.certificate, n.opts.Settings.Join, protoRPC, nil)
 	if len(others) == 0 && errors.Is(err, errUnknown) && !n.joinRefusedLogged {
 		n.joinRefusedLogged = true
-		n.log.Warn("this station is the only one of a cluster, and the one that it is told to join is in another; to join that, stop this station and remove its folder of the cluster",
+		n.log.Warn(
+			"this station is the only one of a cluster, and the one that it is told to join is in another; to join that, stop this station and remove its folder of the cluster",
+
 			"join", n.opts.Settings.Join, "folder", n.opts.Folder)
 	}
 	if errors.Is(err, errRemoved) && !n.joinRefusedLogged && !n.Removed() {
@@ -164,7 +177,7 @@ func (n *Node) probeJoinAddress() {
 	}
 }
 
-// clockSkewed reports whether most others that answer have another time.
+// clockSkewed reports whether this station's clock differs from those of most active peers by more than maxClockSkew.
 func (n *Node) clockSkewed() bool {
 	off, all := 0, 0
 	for _, o := range *n.peers.Load() {

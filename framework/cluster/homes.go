@@ -11,14 +11,14 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// moveTimeout is how long a moved object may take until its new home runs it.
+// moveTimeout is how long to wait for the new home to open a moved object.
 const moveTimeout = 10 * time.Second
 
-// Move has another station run an object. It returns when that does. Errors: errs.NotFound for an object or station
-// that is not there; errs.Conflict for a station that is drained; errs.Unavailable without a leader, or if the station
-// does not answer; errs.Unknown if it takes longer than usual to begin.
+// Move changes the home of an object, and returns when the new home runs it. Errors: errs.NotFound for an unknown
+// object or station; errs.Conflict if the station is drained; errs.Unavailable if there is no leader or the station
+// does not respond; errs.Unknown if the new home does not open the object in time.
 func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error {
-	if err := n.Registry.Sync(ctx); err != nil { // it may have moved a moment ago
+	if err := n.Registry.Sync(ctx); err != nil { // the object may have just moved
 		return err
 	}
 	if _, known := n.Registry.Ownership(object); !known {
@@ -31,7 +31,8 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	case n.Home(object) == to:
 		return nil
 	case s.Drained:
-		return errs.New(errs.Conflict, "station_drained", "The station %q is drained and gets no objects; \"station drain %[1]s --undo\" changes that.", to)
+		return errs.New(errs.Conflict, "station_drained",
+			"The station %q is drained and gets no objects; \"station drain %[1]s --undo\" changes that.", to)
 	case to != n.me.Station && !slices.Contains(n.Active(), to):
 		return homeDown("The station %q does not answer; the object stays where it is.", to)
 	}
@@ -41,7 +42,7 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
 	defer cancel()
 	for {
-		if l, _ := n.Registry.Ownership(object); l.Home != to || l.IsOpen() { // somebody may have moved it on
+		if l, _ := n.Registry.Ownership(object); l.Home != to || l.IsOpen() { // the object may have been moved again
 			return nil
 		}
 		select {
@@ -53,9 +54,9 @@ func (n *Node) Move(ctx context.Context, object id.Object, to id.Station) error 
 	}
 }
 
-// Drain has a station give its objects to the others, and get no new ones, until that is undone.
-// It returns at once; Members shows how many are left. Errors: errs.NotFound; errs.Conflict if there
-// is no other station to take them; errs.Unavailable without a leader.
+// Drain makes a station hand over its objects and accept no new ones, or undoes that. It returns immediately; Members
+// shows how many objects are left. Errors: errs.NotFound; errs.Conflict if no other station accepts objects;
+// errs.Unavailable if there is no leader.
 func (n *Node) Drain(ctx context.Context, station id.Station, undo bool) error {
 	others := func(s stationLoad) bool { return s.accepts && s.id != station }
 	if _, known := n.Registry.Station(station); known && !undo && !slices.ContainsFunc(n.stationLoads(n.Registry.HomeCounts()), others) {
@@ -64,7 +65,7 @@ func (n *Node) Drain(ctx context.Context, station id.Station, undo bool) error {
 	return n.Registry.SetDrained(ctx, station, !undo)
 }
 
-// stationLoads says how all stations stand that have so many objects, as this one knows.
+// stationLoads returns the last known load of every station, given the number of objects on each.
 func (n *Node) stationLoads(homes map[id.Station]int) []stationLoad {
 	others := *n.peers.Load()
 	var all []stationLoad
@@ -81,20 +82,20 @@ func (n *Node) stationLoads(homes map[id.Station]int) []stationLoad {
 	return all
 }
 
-// acceptsObjects reports whether a station may get objects, unless it is drained.
+// acceptsObjects reports whether a station can receive objects. It does not check whether the station is drained.
 func (n *Node) acceptsObjects(name id.Station) bool {
 	if name == n.me.Station {
 		return !n.clockSkewed()
 	}
 	o := (*n.peers.Load())[name]
-	if o == nil || o.forwardLink.Load() == nil { // it may have died since its last heartbeat
+	if o == nil || o.forwardLink.Load() == nil { // the peer may have died since its last heartbeat
 		return false
 	}
 	now := o.state()
 	return now.active() && now.lastHeartbeat.Serving && !now.lastHeartbeat.ClockSkewed && !now.lastHeartbeat.Report.Syncing
 }
 
-// reachable gives the stations that answer this one, or one that does.
+// reachable returns the stations that respond to this one or to one of its active peers.
 func (n *Node) reachable() map[id.Station]bool {
 	reached := map[id.Station]bool{n.me.Station: true}
 	for name, o := range *n.peers.Load() {
@@ -108,22 +109,22 @@ func (n *Node) reachable() map[id.Station]bool {
 	return reached
 }
 
-// balancer does what a station has to do about homes: the leader gives those of dead stations to
-// others, and each station gives some of its own away where that is due.
+// balancer handles failover and rebalancing. The leader reassigns the objects of dead stations, and each station sheds
+// some of its own objects when necessary.
 type balancer struct {
 	*Node
-	checkedAt time.Time              // see listen
-	homes     map[id.Station]int     // how many objects each station has now
-	loads     map[id.Station]float64 // of the stations, see calm
+	checkedAt time.Time              // time of the last trackSilence
+	homes     map[id.Station]int     // current number of objects on each station
+	loads     map[id.Station]float64 // load of each station; see smooth
 
 	why         reason
-	since       time.Time            // when why began to hold
-	before      map[id.Object]uint64 // how often objects had been called by then
-	shedObjects []id.Object          // last, see settled
+	since       time.Time            // when why last changed
+	before      map[id.Object]uint64 // each object's call count at that time
+	shedObjects []id.Object          // the last batch that was shed; see settled
 	shedAt      time.Time
 }
 
-// reason is why a station gives objects away.
+// reason is why a station sheds objects.
 type reason string
 
 const (
@@ -154,8 +155,8 @@ func (n *Node) runBalancer() {
 	}
 }
 
-// trackSilence counts for how long the others have not answered. A station that was stopped itself, or slept, has heard nobody
-// meanwhile, and must not take all others for dead: so it counts no more than silence at once.
+// trackSilence adds the elapsed time to each peer's silence. It adds at most peerTimeout per call, so that a station
+// that was itself frozen or asleep does not consider all of its peers dead.
 func (k *balancer) trackSilence(now time.Time) {
 	for _, o := range *k.peers.Load() {
 		o.mu.Lock()
@@ -165,8 +166,8 @@ func (k *balancer) trackSilence(now time.Time) {
 	k.checkedAt = now
 }
 
-// dead gives the stations whose objects others must take over: they were removed or are silent, and nobody who answers
-// reaches them.
+// dead returns the stations whose objects must be taken over: those that were removed or have been silent for
+// deadAfter, and that no active peer reaches.
 func (k *balancer) dead() []id.Station {
 	reached := k.reachable()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.homes)), func(name id.Station) bool {
@@ -178,7 +179,7 @@ func (k *balancer) dead() []id.Station {
 	})
 }
 
-// takeOver gives the objects of dead stations other homes, if this station leads.
+// takeOver reassigns the objects of dead stations, if this station is the leader.
 func (k *balancer) takeOver(ctx context.Context) error {
 	dead := k.dead()
 	if len(dead) == 0 || !k.status(ctx).Leads {
@@ -189,7 +190,7 @@ func (k *balancer) takeOver(ctx context.Context) error {
 	return err
 }
 
-// reassign gives the objects of some stations to the others, and says which these were.
+// reassign moves all objects of the given stations to the other stations, and returns those objects.
 func (n *Node) reassign(ctx context.Context, stations ...id.Station) ([]id.Object, error) {
 	var objects []id.Object
 	for object, l := range n.Registry.Ownerships() {
@@ -197,15 +198,16 @@ func (n *Node) reassign(ctx context.Context, stations ...id.Station) ([]id.Objec
 			objects = append(objects, object)
 		}
 	}
-	all := slices.DeleteFunc(n.stationLoads(n.Registry.HomeCounts()), func(s stationLoad) bool { return !s.accepts || slices.Contains(stations, s.id) })
+	all := slices.DeleteFunc(n.stationLoads(n.Registry.HomeCounts()),
+		func(s stationLoad) bool { return !s.accepts || slices.Contains(stations, s.id) })
 	if len(all) == 0 {
-		all = []stationLoad{{id: n.me.Station, accepts: true}} // better than nobody
+		all = []stationLoad{{id: n.me.Station, accepts: true}} // as a last resort, this station takes them
 	}
 	return objects, n.move(ctx, objects, all)
 }
 
-// evacuate takes all objects from a station that answers. It waits until they run elsewhere, but not
-// for long: the station may be one that does not do what it is asked.
+// evacuate moves all objects off a reachable station. It waits for them to open elsewhere, but only for moveTimeout,
+// because the station may not cooperate.
 func (n *Node) evacuate(ctx context.Context, station id.Station) error {
 	if err := n.Registry.SetDrained(ctx, station, true); err != nil {
 		return err
@@ -220,7 +222,7 @@ func (n *Node) evacuate(ctx context.Context, station id.Station) error {
 	return nil
 }
 
-// allOpen reports whether the homes of all these objects run them.
+// allOpen reports whether all of the objects are open on their homes.
 func (n *Node) allOpen(objects []id.Object) bool {
 	return !slices.ContainsFunc(objects, func(object id.Object) bool {
 		l, known := n.Registry.Ownership(object)
@@ -228,7 +230,7 @@ func (n *Node) allOpen(objects []id.Object) bool {
 	})
 }
 
-// move spreads objects, many in one change.
+// move spreads objects over the stations, in batches of one registry change each.
 func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad) error {
 	slices.Sort(objects)
 	to := spread(objects, all)
@@ -246,7 +248,7 @@ func (n *Node) move(ctx context.Context, objects []id.Object, all []stationLoad)
 	return nil
 }
 
-// shed gives some of this station's objects to others, where one of the reasons has held for long enough.
+// shed moves some of this station's objects to peers, once a reason to do so has lasted long enough.
 func (k *balancer) shed(ctx context.Context) error {
 	s := k.service.Load()
 	if s == nil {
@@ -269,7 +271,7 @@ func (k *balancer) shed(ctx context.Context) error {
 	own := k.report(ctx)
 	objects := choose(why, k.uses(s.Calls()), own.work(), k.me.Station, all)
 	if why != isDrained && (why == isBusy || len(objects) == 0) {
-		k.why = "" // it must hold anew
+		k.why = "" // restart the delay
 	}
 	if len(objects) == 0 {
 		return nil
@@ -279,7 +281,7 @@ func (k *balancer) shed(ctx context.Context) error {
 	return k.move(ctx, objects, to)
 }
 
-// reason gives why this station should give objects away, if it should, and to whom.
+// reason returns why this station should shed objects, or "" if it should not, and the candidate targets.
 func (k *balancer) reason(all []stationLoad) (why reason, to []stationLoad) {
 	me := slices.IndexFunc(all, func(s stationLoad) bool { return s.id == k.me.Station })
 	if me < 0 || all[me].homes == 0 {
@@ -297,14 +299,14 @@ func (k *balancer) reason(all []stationLoad) (why reason, to []stationLoad) {
 	}
 	if excess(k.me.Station, all, k.why == hasMore) > 0 {
 		for i := range others {
-			others[i].load = 0 // they get equally many, or some would have more next
+			others[i].load = 0 // spread evenly, or one of the targets would have too many next
 		}
 		return hasMore, others
 	}
 	return "", nil
 }
 
-// uses says how often each object of this station was called since the reason holds.
+// uses returns the number of calls of each of this station's objects since k.since.
 func (k *balancer) uses(calls map[id.Object]uint64) []use {
 	var uses []use
 	for object, l := range k.Registry.Ownerships() {
@@ -315,8 +317,8 @@ func (k *balancer) uses(calls map[id.Object]uint64) []use {
 	return uses
 }
 
-// settled reports whether the objects that were given last run at their new homes. So a station
-// gives no more at once than others can begin.
+// settled reports whether the last batch of shed objects is open on the new homes, or has timed out. This keeps a
+// station from shedding objects faster than its peers can open them.
 func (k *balancer) settled() bool {
 	return k.allOpen(k.shedObjects) || time.Since(k.shedAt) > moveTimeout
 }

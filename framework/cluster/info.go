@@ -8,27 +8,27 @@ import (
 
 // Info describes the cluster as one station sees it, itself included. A standalone station is its own leader.
 type Info struct {
-	Leader  id.Station // that decides for the cluster; empty where there is none now
-	Members []Member   // by their ids
+	Leader  id.Station // empty if there is currently no leader
+	Members []Member   // sorted by ID
 }
 
 // Member is one station of a cluster.
 type Member struct {
 	Station   id.Station
-	URL       string // where its HTTP API answers; empty of the station itself, whose transports know it
-	Version   string // of the station binary
-	Active    bool   // whether it is heard of
+	URL       string // URL of its HTTP API; empty for the local station, whose transports know the URL
+	Version   string // version of the station binary
+	Active    bool   // it responds to heartbeats
 	Heartbeat time.Time
 	CPU       float64 // CPU usage of its machine, in percent
-	Memory    float64 // percent of its machine's memory in use
-	Objects   int     // in service
+	Memory    float64 // memory usage of its machine, in percent
+	Objects   int     // number of objects in service
 
-	Address string // HOST:PORT at which the other stations reach it; empty of one that is in no cluster
-	Voter   bool   // whether it has a vote when the stations decide
-	Homes   int    // objects whose calls it runs
-	Taking  int    // of these, those that it is still taking over from another station
+	Address string // HOST:PORT at which its peers reach it; empty for a standalone station
+	Voter   bool   // it is a Raft voter
+	Homes   int    // number of objects whose calls it runs
+	Taking  int    // how many of those it is still taking over from another station
 
-	Drained bool          // it gives its objects to other stations, and gets none
-	Copying bool          // it has not copied yet all that the others had when it started
-	Lag     time.Duration // how old the oldest change is that it has not copied yet, as far as the homes know
+	Drained bool          // it hands over its objects and accepts no new ones
+	Copying bool          // it is still catching up with its peers after a start
+	Lag     time.Duration // age of the oldest change that it has not replicated, as reported by the homes
 }

@@ -18,37 +18,38 @@ import (
 )
 
 const (
-	// minTokenLength is the least length of a join token.
+	// minTokenLength is the minimum length of a join token.
 	minTokenLength = 16
 	// maxJoinRequestBytes limits the size of a join request, which is unauthenticated.
 	maxJoinRequestBytes = 4 << 10
-	// joinTimeout is how long a join may take, with the registry that is sent.
+	// joinTimeout limits the duration of a join, including the transfer of the registry.
 	joinTimeout = time.Minute
 	// joinRetryInterval is the time between two attempts to join.
 	joinRetryInterval = time.Second
 )
 
-// joinRequest asks a member to let a station in.
+// joinRequest asks a member to admit a station.
 type joinRequest struct {
 	RequestedID id.Station `json:"wish"`
 	Replace     id.Station `json:"replace,omitempty"`
-	Format      int        `json:"format"` // of the registry, that the station knows
+	Format      int        `json:"format"` // the registry format that the station supports
 	Address     string     `json:"address"`
 	Proof       []byte     `json:"proof"`
 }
 
-// joinResponse is the answer.
+// joinResponse is the response to a joinRequest.
 type joinResponse struct {
 	Refused    *errs.Error  `json:"refused,omitempty"`
 	Proof      []byte       `json:"proof,omitempty"`
 	Station    id.Station   `json:"station"`
 	VoterID    string       `json:"seat"`
 	Generation uint64       `json:"generation"`
-	Stations   int          `json:"stations"` // of the cluster, with the new one
+	Stations   int          `json:"stations"` // number of stations, including the new one
 	Registry   cluster.News `json:"registry"`
 }
 
-// proof shows that a side of a connection knows the token. Nobody can use it on another connection.
+// proof returns a MAC that proves that one side of a connection knows the token. It is bound to the TLS session, so it
+// cannot be replayed on another connection.
 func proof(conn *tls.Conn, token, side string) ([]byte, error) {
 	s := conn.ConnectionState()
 	secret, err := s.ExportKeyingMaterial("EXPORTER-station-join", []byte(side), sha256.Size)
@@ -56,15 +57,17 @@ func proof(conn *tls.Conn, token, side string) ([]byte, error) {
 		return nil, err
 	}
 	h := hmac.New(sha256.New, []byte(token))
-	_, _ = h.Write(secret) // it never fails
+	_, _ = h.Write(secret) // never fails
 	return h.Sum(nil), nil
 }
 
-// Join asks a member to let this station in, until one does or refuses, and makes the folder. The
-// station gets another id than it wishes if another station has that, unless it replaces that one. Version is that of the binary.
+// Join asks a member to admit this station, and creates the cluster folder. It retries until the station is admitted or
+// rejected. If the requested ID is taken, the station gets a different one, unless it replaces the station with that
+// ID. version is the version of the binary.
 func Join(ctx context.Context, folder string, requested id.Station, version string, s Settings, log *slog.Logger) (*Identity, error) {
 	if s.Token == "" {
-		return nil, errs.New(errs.Invalid, "token_required", "A station needs a token to join a cluster; \"station cluster token\" prints it on any member.")
+		return nil, errs.New(errs.Invalid, "token_required",
+			"A station needs a token to join a cluster; \"station cluster token\" prints it on any member.")
 	}
 	if err := s.check(requested); err != nil {
 		return nil, err
@@ -95,14 +98,17 @@ func Join(ctx context.Context, folder string, requested id.Station, version stri
 			}
 			return i, i.commitDraft(draft, folder, got.Registry)
 		}
-		if errs.From(err).Code == registry.CodeRemoved { // while it was joining
-			return nil, errs.New(errs.Forbidden, registry.CodeRemoved, "This station was removed from the cluster before it had joined. Remove the folder %s, and start it again.", draft)
+		if errs.From(err).Code == registry.CodeRemoved { // removed while it was joining
+			return nil, errs.New(errs.Forbidden, registry.CodeRemoved,
+				"This station was removed from the cluster before it had joined. Remove the folder %s, and start it again.", draft)
 		}
 		switch errs.KindOf(err) {
-		case errs.Invalid, errs.Forbidden, errs.NotFound, errs.Conflict: // after others it may be a member already, and is known by its key
+		// These errors are final. After any other, the station may already be a member, and a retry recognizes it by
+		// its key.
+		case errs.Invalid, errs.Forbidden, errs.NotFound, errs.Conflict:
 			return nil, err
 		}
-		level := slog.LevelInfo // stations that start together wait for the first one
+		level := slog.LevelInfo // normal when several stations start together and wait for the first one
 		if time.Since(started) > joinTimeout {
 			level = slog.LevelWarn
 		}
@@ -118,15 +124,15 @@ func Join(ctx context.Context, folder string, requested id.Station, version stri
 	}
 }
 
-// requestJoin asks once. An *errs.Error is what the member says.
+// requestJoin makes one attempt to join. If the member rejects it, the error is the member's *errs.Error.
 func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinRequest) (*joinResponse, error) {
 	conn, err := dial(ctx, own, s.Join, protoJoin, nil)
 	if err != nil {
 		return nil, err
 	}
-	defer conn.Close() //nolint:errcheck // all is read, or has failed
+	defer conn.Close() //nolint:errcheck // the response was read, or the request has already failed
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	_ = conn.SetDeadline(time.Now().Add(joinTimeout)) // fails where writing does
+	_ = conn.SetDeadline(time.Now().Add(joinTimeout)) // if this fails, so does the write
 	if a.Proof, err = proof(conn, s.Token, "joins"); err != nil {
 		return nil, err
 	}
@@ -141,7 +147,8 @@ func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinReq
 		return nil, got.Refused
 	}
 	if theirs, err := proof(conn, s.Token, "admits"); err != nil || !hmac.Equal(theirs, got.Proof) {
-		return nil, errs.New(errs.Forbidden, "bad_member", "What answers at %s does not know the join token: it is no station of this cluster.", s.Join)
+		return nil, errs.New(errs.Forbidden, "bad_member",
+			"What answers at %s does not know the join token: it is no station of this cluster.", s.Join)
 	}
 	return got, nil
 }
@@ -149,7 +156,7 @@ func requestJoin(ctx context.Context, own tls.Certificate, s Settings, a joinReq
 // serveJoin serves one join request on an unauthenticated connection. It calls known once the other side has proved that it knows
 // the token.
 func (n *Node) serveJoin(conn *tls.Conn, known func()) {
-	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // fails where reading does
+	_ = conn.SetDeadline(time.Now().Add(handshakeTimeout)) // if this fails, so does the read
 	var a joinRequest
 	if err := json.NewDecoder(io.LimitReader(conn, maxJoinRequestBytes)).Decode(&a); err != nil {
 		return
@@ -160,20 +167,20 @@ func (n *Node) serveJoin(conn *tls.Conn, known func()) {
 	got, err := n.authenticateJoin(ctx, conn, a, known)
 	if err != nil {
 		level := slog.LevelWarn
-		if errs.Is(err, errs.Unavailable) { // it asks again
+		if errs.Is(err, errs.Unavailable) { // the station will retry
 			level = slog.LevelInfo
 		}
 		n.log.Log(ctx, level, "a station was not let into the cluster", "from", conn.RemoteAddr(), "error", err)
 		got = joinResponse{Refused: wireError(err)}
 		got.Refused.Op = ""
 	}
-	_ = json.NewEncoder(conn).Encode(got) // the station asks again where it fails
+	_ = json.NewEncoder(conn).Encode(got) // if this fails, the station retries
 }
 
-// authenticateJoin lets a station in that knows the token.
+// authenticateJoin admits a station if it proves that it knows the token.
 func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinRequest, known func()) (joinResponse, error) {
 	token := n.Registry.Token()
-	if token == "" { // the first station is not there itself yet
+	if token == "" { // the first station has not bootstrapped the registry yet
 		return joinResponse{}, noLeader(nil)
 	}
 	theirs, err := proof(conn, token, "joins")
@@ -181,7 +188,8 @@ func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinReque
 		return joinResponse{}, err
 	}
 	if !hmac.Equal(theirs, a.Proof) {
-		return joinResponse{}, errs.New(errs.Forbidden, "bad_token", "The join token is not that of this cluster; \"station cluster token\" prints it on any member.")
+		return joinResponse{}, errs.New(errs.Forbidden, "bad_token",
+			"The join token is not that of this cluster; \"station cluster token\" prints it on any member.")
 	}
 	known()
 	if _, err := id.ParseStation(string(a.RequestedID)); err != nil {
@@ -198,7 +206,8 @@ func (n *Node) authenticateJoin(ctx context.Context, conn *tls.Conn, a joinReque
 // admit adds a station to the registry. The leader then adds its voter ID to Raft.
 func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinResponse, error) {
 	if needs := n.Registry.Format(); a.Format < needs {
-		return joinResponse{}, errs.New(errs.Conflict, "old_version", "This station is too old for the cluster; install the version that the others run.")
+		return joinResponse{}, errs.New(errs.Conflict, "old_version",
+			"This station is too old for the cluster; install the version that the others run.")
 	}
 	if a.Replace != "" {
 		if err := n.checkLost(ctx, a.Replace); err != nil {
@@ -210,10 +219,16 @@ func (n *Node) admit(ctx context.Context, a joinRequest, key []byte) (joinRespon
 		return joinResponse{}, err
 	}
 	n.log.Info("a station has joined the cluster", "station", s.ID, "at", s.Address)
-	return joinResponse{Station: s.ID, VoterID: s.VoterID, Generation: n.me.Generation, Stations: len(n.Registry.Stations()), Registry: n.Registry.Snapshot()}, nil
+	return joinResponse{
+		Station:    s.ID,
+		VoterID:    s.VoterID,
+		Generation: n.me.Generation,
+		Stations:   len(n.Registry.Stations()),
+		Registry:   n.Registry.Snapshot(),
+	}, nil
 }
 
-// checkLost gives an error unless a station is silent, so that another one may replace it.
+// checkLost returns an error unless a station is unreachable and has no objects, so that another one can replace it.
 func (n *Node) checkLost(ctx context.Context, station id.Station) error {
 	if n.reachable()[station] {
 		return errs.New(errs.Unavailable, "station_active",
@@ -222,16 +237,17 @@ func (n *Node) checkLost(ctx context.Context, station id.Station) error {
 	if o := n.peer(station); o != nil && time.Since(o.startedAt) < peerTimeout {
 		return errs.New(errs.Unavailable, "", "It is not known yet whether the station %q answers; try again.", station)
 	}
-	if err := n.Registry.Sync(ctx); err != nil { // it may have got objects
+	if err := n.Registry.Sync(ctx); err != nil { // the station may have just received objects
 		return err
 	}
-	if n.Registry.HomeCounts()[station] > 0 { // an empty station would go on with nothing if it did not reach the others
+	// An empty replacement that cannot reach its peers would continue these objects without their data.
+	if n.Registry.HomeCounts()[station] > 0 {
 		return errs.New(errs.Unavailable, "", "Other stations are about to take over the objects of %q; try again.", station)
 	}
 	return nil
 }
 
-// handleRejoin lets a station in that is known, and has missed that the cluster was recovered.
+// handleRejoin readmits a known station that needs a new voter ID, for example because it missed a recovery.
 func (n *Node) handleRejoin(ctx context.Context, from id.Station, a joinRequest) (joinResponse, error) {
 	s, _ := n.Registry.Station(from)
 	a.RequestedID, a.Replace = from, ""
@@ -265,7 +281,9 @@ func (n *Node) renewVoterID(ctx context.Context, from *peer) error {
 	i.Station, i.VoterID, i.Generation, i.Next, i.Lost = got.Station, got.VoterID, got.Generation, toJoin, false
 	before := n.Registry.Snapshot()
 	if alone := registry.ExtractMissing(before, got.Registry); len(alone) > 0 {
-		n.log.Warn("the registry of the cluster has forgotten sources that this station has; it brings them in again where nobody has saved other ones", "objects", alone)
+		n.log.Warn(
+			"the registry of the cluster has forgotten sources that this station has; it brings them in again where nobody has saved other ones",
+			"objects", alone)
 	}
 	if err := i.initVoter(n.opts.Folder, got.Registry, before); err != nil {
 		return err

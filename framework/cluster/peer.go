@@ -18,13 +18,13 @@ import (
 
 const (
 	heartbeatInterval = time.Second
-	// peerTimeout is how long a station may not answer before it is taken for dead.
+	// peerTimeout is how long a peer may fail to respond before it is considered down.
 	peerTimeout = 3 * time.Second
 	// minHeartbeatGap is the minimum time between two heartbeats.
 	minHeartbeatGap = 50 * time.Millisecond
 )
 
-// peer is another station, and the connections to it that this one opens.
+// peer is another station, together with the outgoing connections to it.
 type peer struct {
 	node      *Node
 	id        id.Station
@@ -36,32 +36,32 @@ type peer struct {
 	forwardLink, rpcLink atomic.Pointer[link] // nil while there is no connection
 	tried                atomic.Bool          // at least one heartbeat was attempted
 
-	mu sync.Mutex // held to change known; see look
+	mu sync.Mutex // guards peerState; see state
 	peerState
 }
 
-// peerState is what this station knows of another one.
+// peerState is what this station knows about a peer.
 type peerState struct {
 	location      location
 	listed        string        // its address in the registry
-	seen          time.Time     // when it answered last; zero if never
+	seen          time.Time     // time of its last response; zero if none
 	silent        time.Duration // how long it has not responded; see balancer.trackSilence
-	lastHeartbeat heartbeat     // its last one
-	stopped       bool          // it said that it stops
+	lastHeartbeat heartbeat     // the last heartbeat that it responded with
+	stopped       bool          // it announced that it is shutting down
 	clock         time.Duration // how far its clock is ahead of this station's
 
-	session         session // in which it speaks; zero if it has not yet
-	compared        bool    // this station has all that it remembers of this one: votes may pass
-	has             session // of this station that it remembered then
+	session         session // its current session; zero if unknown
+	compared        bool    // this station has all state that the peer remembers, so Raft traffic is allowed
+	has             session // the session of this station that the peer remembered in that comparison
 	yields          bool    // it must retire its voter ID; see Node.outvotes
-	refused         string  // the address of a second machine with its key, as the log says
-	incompatibility string  // why the two stations do not understand each other; empty if they do
+	refused         string  // address of a second machine with its key, once that was logged
+	incompatibility string  // why the two builds are incompatible; empty if they are compatible
 }
 
-// active reports whether the station answers.
+// active reports whether the peer has responded recently.
 func (k *peerState) active() bool { return !k.seen.IsZero() && time.Since(k.seen) < peerTimeout }
 
-// state gives what is known now.
+// state returns a copy of the peer's current state.
 func (o *peer) state() *peerState {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -69,14 +69,22 @@ func (o *peer) state() *peerState {
 	return &now
 }
 
-// location is where a station is. Of two, the later one holds.
+// location is the address of a station. When two locations differ, the one with the higher Since wins.
 type location struct {
 	Address string `json:"address"`
-	Since   uint64 `json:"since"` // when the station began there, by its own clock; more than all that others know of it
+	// Since is when the station started at this address, by its own clock. The station raises it above any value that
+	// its peers have for an earlier address.
+	Since uint64 `json:"since"`
 }
 
 func (n *Node) newPeer(name id.Station, address string) *peer {
-	o := &peer{node: n, id: name, peerState: peerState{listed: address, location: location{Address: address}}, startedAt: time.Now(), wake: make(chan struct{}, 1)}
+	o := &peer{
+		node:      n,
+		id:        name,
+		peerState: peerState{listed: address, location: location{Address: address}},
+		startedAt: time.Now(),
+		wake:      make(chan struct{}, 1),
+	}
 	o.ctx, o.forget = context.WithCancel(n.ctx)
 	n.tasks.Go(o.run)
 	return o
@@ -93,7 +101,7 @@ func (o *peer) run() {
 		now := o.state()
 		active, expected := now.active(), now.stopped || o.node.leaving.Load() || o.node.Removed()
 		if !active {
-			o.disconnect() // or callers would wait for answers that do not come
+			o.disconnect() // fail pending requests, which would otherwise wait in vain
 		}
 		if !active && !told && !expected && now.incompatibility == "" && time.Since(o.startedAt) > peerTimeout && o.ctx.Err() == nil {
 			o.node.log.Warn("a station of the cluster does not answer", "station", o.id, "error", err)
@@ -139,7 +147,7 @@ func (o *peer) heartbeatNow() {
 // link is a connection for requests.
 type link struct {
 	*kernelside.Peer
-	inFlight atomic.Int64 // requests under way
+	inFlight atomic.Int64 // number of pending requests
 }
 
 func (l *link) forward(w http.ResponseWriter, r *http.Request) error {
@@ -157,8 +165,8 @@ func (o *peer) disconnect() {
 	}
 }
 
-// left is for a station that ends: it gets no more requests, and the connections are closed once it
-// has answered those that it has.
+// left handles a peer that is shutting down. The peer gets no new requests, and its connections are closed once it has
+// responded to the pending ones.
 func (o *peer) left() {
 	o.mu.Lock()
 	first := !o.stopped
@@ -170,7 +178,7 @@ func (o *peer) left() {
 	for _, at := range []*atomic.Pointer[link]{&o.forwardLink, &o.rpcLink} {
 		if l := at.Swap(nil); l != nil {
 			o.node.tasks.Go(func() {
-				for l.inFlight.Load() > 0 { // until the station closes the connection at the latest
+				for l.inFlight.Load() > 0 { // ends at the latest when the peer closes the connection
 					time.Sleep(10 * time.Millisecond)
 				}
 				_ = l.Close()
@@ -179,7 +187,8 @@ func (o *peer) left() {
 	}
 }
 
-// registered takes the address that the registry has, if that is news and nobody answers at the one that is known.
+// registered adopts the peer's address from the registry, if it has changed and the peer does not respond at the
+// current one.
 func (o *peer) registered(address string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -201,7 +210,7 @@ func (o *peer) learn(p location) {
 	}
 }
 
-// dial opens a connection to the station.
+// dial opens a connection to the peer.
 func (o *peer) dial(ctx context.Context, protocol string) (net.Conn, error) {
 	s, known := o.node.Registry.Station(o.id)
 	if !known {
@@ -217,7 +226,7 @@ func (o *peer) dial(ctx context.Context, protocol string) (net.Conn, error) {
 	return conn, nil
 }
 
-// connect has a connection for requests.
+// connect opens a connection for requests and stores it in at, unless there already is one.
 func (o *peer) connect(ctx context.Context, at *atomic.Pointer[link], protocol string) error {
 	if at.Load() != nil {
 		return nil

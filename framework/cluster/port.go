@@ -29,8 +29,8 @@ const (
 	protoForward      = "station/3" // client requests that a station forwards
 	protoRPC          = "cluster/4" // requests between stations
 	protoStream       = "stream/1"  // large bodies of both
-	protoJoin         = "join/3"    // one request of a station that is no member yet
-	protoIncompatible = "build/1"   // what two builds agree on that know no other protocol of each other; nothing follows
+	protoJoin         = "join/3"    // a single request from a station that is not a member yet
+	protoIncompatible = "build/1"   // the fallback for builds with no other protocol in common; carries no data
 )
 
 // raftProtocol returns the protocol of the plugins' connections. It includes the generation and the voter ID, so that a station that
@@ -41,7 +41,8 @@ func (i *Identity) raftProtocol(voterID string) string {
 
 const handshakeTimeout = 5 * time.Second
 
-// certificate has the station's key, which others compare with the registry, and the version of its binary.
+// certificate returns a self-signed certificate with the station's key, which peers compare with the registry, and the
+// version of its binary.
 func certificate(key ed25519.PrivateKey, version string) (tls.Certificate, error) {
 	t := &x509.Certificate{
 		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "station", Organization: []string{version}},
@@ -55,20 +56,22 @@ func certificate(key ed25519.PrivateKey, version string) (tls.Certificate, error
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}, err
 }
 
-// codeIncompatible is the code of the error for a station that this one does not understand.
+// codeIncompatible is the error code for a station with an incompatible build.
 const codeIncompatible = "incompatible_build"
 
-// errIncompatible gives that error. The certificates say which versions run; theirs is nil for a build that does not say it.
+// errIncompatible returns a codeIncompatible error that names the versions in both certificates. theirs is nil for a
+// build that does not report its version.
 func errIncompatible(own, theirs *x509.Certificate, at string) error {
 	version := "an earlier version"
 	if theirs != nil && len(theirs.Subject.Organization) > 0 {
 		version = "the version " + theirs.Subject.Organization[0]
 	}
-	return errs.New(errs.Conflict, codeIncompatible, "The station at %s runs %s, and this one %s: they do not understand each other. Install the same version on all stations.",
+	return errs.New(errs.Conflict, codeIncompatible,
+		"The station at %s runs %s, and this one %s: they do not understand each other. Install the same version on all stations.",
 		at, version, own.Subject.Organization[0])
 }
 
-// keyOf gives the public key of the other side.
+// keyOf returns the public key of the other side.
 func keyOf(s tls.ConnectionState) []byte {
 	if len(s.PeerCertificates) == 0 {
 		return nil
@@ -77,8 +80,8 @@ func keyOf(s tls.ConnectionState) []byte {
 	return key
 }
 
-// A station begins each connection with a byte, but one to join. It says whether the station takes the connection: in TLS
-// 1.3 the other side would not know else that its key was refused.
+// The listening station sends one of these bytes at the start of every connection except a join. It says whether the
+// connection is accepted, because a TLS 1.3 client would otherwise not learn that its key was rejected.
 const (
 	accepted    = '+'
 	fromRemoved = 'r'
@@ -94,12 +97,12 @@ var (
 	refusals = map[byte]error{fromRemoved: errRemoved, fromUnknown: errUnknown, notNow: errNotNow}
 )
 
-// dial opens a connection for one protocol. The key is that of the station which must answer, nil for any.
+// dial opens a connection for one protocol. The other side must have the given key; nil accepts any key.
 func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []byte) (*tls.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout)
 	defer cancel()
 	protocols := []string{protocol}
-	if protocol == protoRPC || protocol == protoJoin { // these come first
+	if protocol == protoRPC || protocol == protoJoin { // the first connection to a station uses one of these
 		protocols = append(protocols, protoIncompatible)
 	}
 	config := &tls.Config{
@@ -119,7 +122,7 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 	conn := tls.Client(socket.New(raw), config)
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
-		if len(protocols) > 1 && strings.HasSuffix(err.Error(), "no application protocol") { // the type of this alert is private
+		if len(protocols) > 1 && strings.HasSuffix(err.Error(), "no application protocol") { // crypto/tls does not export the alert's type
 			err = errIncompatible(own.Leaf, nil, at)
 		}
 		return nil, err
@@ -149,7 +152,7 @@ func dial(ctx context.Context, own tls.Certificate, at, protocol string, key []b
 	return conn, nil
 }
 
-// port is where other stations reach this one.
+// port is the listener for connections from peers.
 type port struct {
 	node *Node
 	net.Listener
@@ -157,10 +160,10 @@ type port struct {
 	unauthenticated *unauthenticatedConns
 	removed         sync.Map // keys of removed stations that have tried to connect
 	streams         *kernelside.Streams
-	raftConns       chan net.Conn // for the plugin
+	raftConns       chan net.Conn // incoming connections for the plugin
 
 	mu    sync.Mutex
-	conns map[*conn]struct{} // that members have opened
+	conns map[*conn]struct{} // connections opened by members
 }
 
 // conn is a connection that a member has opened.
@@ -180,15 +183,24 @@ func (c *conn) Close() error {
 }
 
 func (n *Node) openPort(ln net.Listener) *port {
-	p := &port{node: n, Listener: ln, unauthenticated: newUnauthenticatedConns(), streams: kernelside.NewStreams(), raftConns: make(chan net.Conn), conns: map[*conn]struct{}{}}
+	p := &port{
+		node:            n,
+		Listener:        ln,
+		unauthenticated: newUnauthenticatedConns(),
+		streams:         kernelside.NewStreams(),
+		raftConns:       make(chan net.Conn),
+		conns:           map[*conn]struct{}{},
+	}
 	p.tls = &tls.Config{
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{n.certificate}, ClientAuth: tls.RequireAnyClientCert,
-		NextProtos: []string{protoForward, protoRPC, protoStream, n.me.raftProtocol(n.me.VoterID), protoJoin, protoIncompatible}, SessionTicketsDisabled: true,
+		NextProtos: []string{protoForward, protoRPC, protoStream, n.me.raftProtocol(n.me.VoterID), protoJoin, protoIncompatible},
+
+		SessionTicketsDisabled: true,
 	}
 	return p
 }
 
-// serve takes connections until the port is closed.
+// serve accepts connections until the port is closed.
 func (p *port) serve() {
 	for {
 		raw, err := p.Accept()
@@ -235,14 +247,14 @@ func (p *port) handle(raw net.Conn, known func()) {
 	station := p.node.service.Load()
 	if p.node.ctx.Err() != nil || p.node.leaving.Load() && c.carriesRequests() || c.protocol == protoForward && station == nil ||
 		c.protocol == p.node.me.raftProtocol(p.node.me.VoterID) && p.node.mayVote(c.from) != nil {
-		_, _ = c.Write([]byte{notNow}) // the other side tries again
+		_, _ = c.Write([]byte{notNow}) // the peer will retry
 		_ = c.Close()
 		return
 	}
 	p.serveMember(c, station)
 }
 
-// reject closes a connection whose other side is no member, and says why.
+// reject closes a connection from a non-member, after sending the reason.
 func (p *port) reject(c *conn, removed bool, err error) {
 	why := []byte{fromUnknown}
 	if removed {
@@ -261,7 +273,7 @@ func (p *port) reject(c *conn, removed bool, err error) {
 // carriesRequests reports whether the connection is used for requests. The peer closes such connections.
 func (c *conn) carriesRequests() bool { return c.protocol == protoForward || c.protocol == protoRPC }
 
-// serveMember serves a member's connection. Whoever takes it closes it.
+// serveMember serves a member's connection. The code that receives the connection closes it.
 func (p *port) serveMember(c *conn, station *Service) {
 	if _, err := c.Write([]byte{accepted}); err != nil {
 		_ = c.Close()
@@ -269,7 +281,7 @@ func (p *port) serveMember(c *conn, station *Service) {
 	}
 	switch c.protocol {
 	case protoForward:
-		_ = kernelside.ServePeer(c, p.streams, station.API) // the other side notices too, and connects again
+		_ = kernelside.ServePeer(c, p.streams, station.API) // the peer sees the error too, and reconnects
 	case protoRPC:
 		_ = kernelside.ServePeer(c, p.streams, p.node.peerHandler(c.from))
 	case protoStream:
@@ -283,7 +295,7 @@ func (p *port) serveMember(c *conn, station *Service) {
 	}
 }
 
-// hasRequestConns reports whether other stations may still ask something.
+// hasRequestConns reports whether any peer still has a connection for requests.
 func (p *port) hasRequestConns() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -295,7 +307,7 @@ func (p *port) hasRequestConns() bool {
 	return false
 }
 
-// closeRemoved closes the connections of stations that are members no more.
+// closeRemoved closes the connections of stations that are no longer members.
 func (p *port) closeRemoved() {
 	p.close(func(c *conn) bool {
 		_, member, _ := p.node.Registry.StationByKey(c.key)
@@ -303,7 +315,7 @@ func (p *port) closeRemoved() {
 	})
 }
 
-// disconnect closes the connections of one station, or of all if it is not named.
+// disconnect closes the incoming connections of one station, or of all stations if from is empty.
 func (p *port) disconnect(from id.Station) {
 	p.close(func(c *conn) bool { return from == "" || c.from == from })
 }

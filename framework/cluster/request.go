@@ -45,7 +45,7 @@ func decode(b []byte, v any) error {
 	return json.Unmarshal(b, v)
 }
 
-// Active gives the other stations that answer now, in the order of their ids.
+// Active returns the peers that currently respond, sorted by ID.
 func (n *Node) Active() []id.Station {
 	others := *n.peers.Load()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(others)), func(name id.Station) bool { return !others[name].state().active() })
@@ -63,10 +63,10 @@ func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file,
 	}
 	from, into := io.Pipe()
 	w := &download{header: http.Header{}, into: into, status: make(chan int, 1)}
-	go func() { // until the connection is closed at the latest
+	go func() { // ends at the latest when the connection is closed
 		defer cancel()
 		err := recoverAbort(to, func() error { return n.ForwardHTTP(w, r, to) })
-		_ = into.CloseWithError(err) // it never fails
+		_ = into.CloseWithError(err) // never fails
 		close(w.status)
 	}()
 	f := &verifiedBody{from: from, cancel: cancel, hash: sha256.New(), want: hash}
@@ -75,7 +75,7 @@ func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file,
 		return f, nil
 	case http.StatusNotFound:
 		err = errs.New(errs.NotFound, "", "The station %q has no file %q of the object %q.", to, file, object)
-	case 0: // there was no answer
+	case 0: // no response
 		_, err = from.Read(nil)
 	default:
 		err = errs.New(errs.Unavailable, "", "The station %q answers %d for the file %q of the object %q.", to, status, file, object)
@@ -84,11 +84,11 @@ func (n *Node) Fetch(ctx context.Context, to id.Station, object id.Object, file,
 	return nil, err
 }
 
-// recoverAbort does what asks a station, with an error for an answer that breaks off.
+// recoverAbort calls do and turns the panic of an aborted response into an error.
 func recoverAbort(station id.Station, do func() error) (err error) {
 	defer func() {
 		if broken := recover(); broken != nil {
-			if broken != http.ErrAbortHandler { //nolint:errorlint // the value itself
+			if broken != http.ErrAbortHandler { //nolint:errorlint // the panic value is never wrapped
 				panic(broken)
 			}
 			err = unknown(station, nil)
@@ -97,11 +97,11 @@ func recoverAbort(station id.Station, do func() error) (err error) {
 	return do()
 }
 
-// download is an http.ResponseWriter whose body somebody reads.
+// download is an http.ResponseWriter that streams the body into a pipe.
 type download struct {
 	header  http.Header
 	into    *io.PipeWriter
-	status  chan int // gets one
+	status  chan int // receives at most one value
 	started bool
 }
 
@@ -120,7 +120,7 @@ func (d *download) Write(b []byte) (int, error) {
 	return d.into.Write(b)
 }
 
-// verifiedBody is the body of a file, which must have a hash.
+// verifiedBody reads a file and checks its hash at the end.
 type verifiedBody struct {
 	from   *io.PipeReader
 	cancel context.CancelFunc
@@ -130,7 +130,7 @@ type verifiedBody struct {
 
 func (f *verifiedBody) Read(b []byte) (int, error) {
 	n, err := f.from.Read(b)
-	_, _ = f.hash.Write(b[:n]) // it never fails
+	_, _ = f.hash.Write(b[:n]) // never fails
 	if errors.Is(err, io.EOF) && hex.EncodeToString(f.hash.Sum(nil)) != f.want {
 		err = errs.New(errs.Unavailable, "hash_mismatch", "The file has changed there.")
 	}
@@ -142,7 +142,7 @@ func (f *verifiedBody) Close() error {
 	return f.from.Close()
 }
 
-// responseBuffer is an http.ResponseWriter that keeps the answer.
+// responseBuffer is an http.ResponseWriter that buffers the response.
 type responseBuffer struct {
 	header http.Header
 	status int
@@ -152,4 +152,4 @@ type responseBuffer struct {
 func (a *responseBuffer) Header() http.Header         { return a.header }
 func (a *responseBuffer) WriteHeader(status int)      { a.status = status }
 func (a *responseBuffer) Write(b []byte) (int, error) { return a.body.Write(b) }
-func (a *responseBuffer) Flush()                      {} // a Peer breaks off an answer that it cannot flush
+func (a *responseBuffer) Flush()                      {} // kernelside.Peer aborts a response that it cannot flush

@@ -9,44 +9,45 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Here are the rules by which objects change their homes, as pure functions. homes.go follows them.
+// This file has the placement rules for objects, as pure functions. homes.go applies them.
 
 const (
-	// deadAfter is how long a station must have been silent before others take over its objects.
+	// deadAfter is how long a station must be unreachable before its peers take over its objects.
 	deadAfter = 10 * time.Second
-	// rebalanceDelay is how long a station must have had too much before it gives objects away.
+	// rebalanceDelay is how long an imbalance must last before a station sheds objects.
 	rebalanceDelay = 30 * time.Second
-	// overloadMargin is by how many points of load a station must exceed the least loaded one.
+	// overloadMargin is the load difference, in percentage points, at which a station counts as overloaded compared
+	// with the least loaded one.
 	overloadMargin = 20
-	// maxReliefObjects is how many objects a busy station gives away at once.
+	// maxReliefObjects is the maximum number of objects that an overloaded station sheds at once.
 	maxReliefObjects = 3
-	// maxMoveBatch is how many objects move in one change of the registry.
+	// maxMoveBatch is the maximum number of objects that move in one registry change.
 	maxMoveBatch = 500
-	// maxBusyMoveBatch is how many objects that are being called a drained station gives away at once.
+	// maxBusyMoveBatch is the maximum number of busy objects that a drained station sheds at once.
 	maxBusyMoveBatch = 50
-	// minImbalance is how many objects more or less than its share a station has at least before they are evened out.
+	// minImbalance is the smallest deviation from a station's fair share of objects that triggers rebalancing.
 	minImbalance = 3
 )
 
-// stationLoad is how a station stands when somebody decides which objects it runs.
+// stationLoad is the state of a station as input to a placement decision.
 type stationLoad struct {
 	id      id.Station
-	accepts bool // it may get objects
-	homes   int  // that it has
+	accepts bool // the station can receive objects
+	homes   int  // number of objects that it runs
 	load    float64
 }
 
-// work is what the calls of a station's objects make of its load.
+// work returns the part of a station's load that is caused by calls of its objects.
 func (r *Report) work() float64 { return 0.6 * r.ProcessCPU }
 
 // load returns how busy a station is, in percent, from the CPU usage of its own processes and the memory usage of its machine.
 func (r *Report) load() float64 { return r.work() + 0.4*r.Memory }
 
-// smooth gives a load that follows a measured one within some seconds, so that a moment alone decides nothing.
+// smooth returns an exponential moving average of the load, so that a brief spike does not move objects.
 func smooth(load, measured float64) float64 { return load + (measured-load)/10 }
 
-// spread gives each object a home among the stations that take objects. One that is fully loaded
-// gets half as many as one that has nothing to do. If nobody takes objects it gives none.
+// spread assigns each object to one of the stations that accept objects. A fully loaded station gets half as many as an
+// idle one. The result is empty if no station accepts objects.
 func spread(objects []id.Object, all []stationLoad) map[id.Object]id.Station {
 	takers := slices.DeleteFunc(slices.Clone(all), func(s stationLoad) bool { return !s.accepts })
 	to := make(map[id.Object]id.Station, len(objects))
@@ -68,19 +69,19 @@ func spread(objects []id.Object, all []stationLoad) map[id.Object]id.Station {
 
 func (s *stationLoad) weight() float64 { return float64(s.homes+1) * (100 + s.load) }
 
-// use says how often an object was called lately.
+// use is the number of recent calls of an object.
 type use struct {
 	object id.Object
 	calls  uint64
 }
 
-// idleFirst orders objects for a station that gives them away.
+// idleFirst orders objects by their number of calls, so that a station sheds the least used ones first.
 func idleFirst(a, b use) int {
 	return cmp.Or(cmp.Compare(a.calls, b.calls), cmp.Compare(a.object, b.object))
 }
 
-// excess says how many objects a station has above its share, where stations are uneven enough to
-// move some. Once it has begun to give them it goes on until they are even.
+// excess returns how many objects a station has above its fair share, or 0 if the imbalance is too small to act on.
+// Once rebalancing has begun, any imbalance counts.
 func excess(me id.Station, all []stationLoad, begun bool) int {
 	mine, least, total, takers := 0, math.MaxInt, 0, 0
 	for _, s := range all {
@@ -103,8 +104,8 @@ func excess(me id.Station, all []stationLoad, begun bool) int {
 	return max(0, mine-share)
 }
 
-// overloaded gives the least loaded station if another one should give it objects. Only the most
-// loaded one does, so that no two of them give theirs to the same station at once.
+// overloaded returns the least loaded station, and reports whether me should shed objects to it. Only the most loaded
+// station sheds, so that two stations never pick the same target at once.
 func overloaded(me id.Station, all []stationLoad) (to stationLoad, much bool) {
 	var most stationLoad
 	to.load = math.Inf(1)
@@ -119,9 +120,9 @@ func overloaded(me id.Station, all []stationLoad) (to stationLoad, much bool) {
 	return to, most.id == me && most.load >= to.load+overloadMargin
 }
 
-// relief chooses which objects a station gives to one that is less loaded by some points: a few
-// whose calls make up half of these points at most, so that they do not come back. The busiest one
-// stays: it would take the load along, and its callers would notice the move most.
+// relief chooses the objects to move to a station whose load is lower by the given points. It picks a few objects whose
+// calls account for at most half of the difference, so that they do not move back. The busiest object stays: moving it
+// would only shift the load, and would disturb the most callers.
 func relief(uses []use, work, points float64) []id.Object {
 	total := uint64(0)
 	for _, u := range uses {
@@ -139,7 +140,7 @@ func relief(uses []use, work, points float64) []id.Object {
 	return gives
 }
 
-// choose gives the objects that a station gives away next, whose calls make some work.
+// choose returns the objects that a station sheds next. work is the load that the calls in uses cause.
 func choose(why reason, uses []use, work float64, me id.Station, all []stationLoad) []id.Object {
 	if why == isBusy {
 		mine := all[slices.IndexFunc(all, func(s stationLoad) bool { return s.id == me })]

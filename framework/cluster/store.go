@@ -11,18 +11,19 @@ import (
 const (
 	// leaderTimeout is how long a change waits for a leader.
 	leaderTimeout = 3 * time.Second
-	// lagTimeout is how long the plugin may take for what another station's has.
+	// lagTimeout is how long to wait for the local plugin to receive a change that a peer's plugin already has.
 	lagTimeout = time.Second
 )
 
-// store is the cluster's store as the registry uses it: the plugin's, with help of the others.
+// store is the registry's cluster.Store. It uses the local plugin and falls back to peers.
 type store struct{ *Node }
 
 func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
-	ctx, cancel := context.WithTimeout(ctx, leaderTimeout+lagTimeout) // the last attempt is not cut short, because its outcome would be unknown
+	// Add lagTimeout so that the last attempt is not cut short, which would leave its outcome unknown.
+	ctx, cancel := context.WithTimeout(ctx, leaderTimeout+lagTimeout)
 	defer cancel()
 	began := time.Now()
-	for sent := false; ; { // to somebody who may yet decide it
+	for sent := false; ; { // sent: a leader may have received the change and may still commit it
 		done, err := n.decide(ctx, c)
 		switch {
 		case errs.Is(err, errs.Unavailable):
@@ -34,7 +35,8 @@ func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, e
 		over := time.Since(began) > leaderTimeout || ctx.Err() != nil
 		switch {
 		case over && sent:
-			return done, errs.Wrap(errs.Unknown, "cluster.Change", err, "The station that led the cluster went away; the change may or may not have been made.")
+			return done, errs.Wrap(errs.Unknown, "cluster.Change", err,
+				"The station that led the cluster went away; the change may or may not have been made.")
 		case over:
 			return done, noLeader(err)
 		}
@@ -42,7 +44,7 @@ func (n store) Change(ctx context.Context, c cluster.Change) (cluster.Changed, e
 	}
 }
 
-// decide asks the plugin, and the station that leads if the plugin does not.
+// decide submits a change to the local plugin, or to the leader if that is another station.
 func (n store) decide(ctx context.Context, c cluster.Change) (done cluster.Changed, err error) {
 	done, err = n.change(ctx, c)
 	if errs.Is(err, errs.Unavailable) && errs.From(err).Code == cluster.NotLeader {
@@ -53,9 +55,10 @@ func (n store) decide(ctx context.Context, c cluster.Change) (done cluster.Chang
 	return done, err
 }
 
-// change asks the plugin alone. If that led and did not decide, another leader may still do: errs.Unknown.
+// change submits a change to the local plugin only. If the plugin was the leader and did not commit the change, the
+// next leader still may, so the error is errs.Unknown.
 func (n *Node) change(ctx context.Context, c cluster.Change) (cluster.Changed, error) {
-	if n.forgot.Load() { // it may still think that it leads alone
+	if n.forgot.Load() { // the plugin may still consider itself the only voter and the leader
 		return cluster.Changed{}, errs.New(errs.Unavailable, cluster.NotLeader, "This station has no vote in the cluster.")
 	}
 	led := n.status(ctx).Leads
@@ -67,10 +70,16 @@ func (n *Node) change(ctx context.Context, c cluster.Change) (cluster.Changed, e
 }
 
 func noLeader(cause error) error {
-	return &errs.Error{Kind: errs.Unavailable, Code: "no_leader", Message: "No station leads the cluster now; nothing was changed. Try again.", Op: "cluster.Change", Err: cause}
+	return &errs.Error{
+		Kind:    errs.Unavailable,
+		Code:    "no_leader",
+		Message: "No station leads the cluster now; nothing was changed. Try again.",
+		Op:      "cluster.Change",
+		Err:     cause,
+	}
 }
 
-// leader gives the station that leads, if that is another one.
+// leader returns the peer that is the leader, or nil if there is no leader or it is this station.
 func (n *Node) leader(ctx context.Context) *peer {
 	voterID := n.status(ctx).Leader
 	for name, o := range *n.peers.Load() {
@@ -81,8 +90,8 @@ func (n *Node) leader(ctx context.Context) *peer {
 	return nil
 }
 
-// Watch implements sdk/cluster.Store. After an absence a leader may wait for ten seconds before
-// it tries a station again. So what other stations have is read from them.
+// Watch implements sdk/cluster.Store. A leader may back off for ten seconds before it retries a station that was
+// unreachable, so Watch also reads changes from peers that are ahead.
 func (n store) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -110,7 +119,7 @@ func (n store) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 	}
 }
 
-// ahead gives a station whose registry has a later revision.
+// ahead returns an active peer whose registry has a later revision, or nil.
 func (n *Node) ahead(revision uint64) *peer {
 	for _, o := range *n.peers.Load() {
 		if now := o.state(); now.active() && now.lastHeartbeat.Generation == n.me.Generation && now.lastHeartbeat.Revision > revision {

@@ -8,16 +8,16 @@ import (
 	"sync"
 )
 
-// maxUnauthenticated is how many connections may be open whose other side has not said yet who it is.
+// maxUnauthenticated is the maximum number of open connections that have not authenticated yet.
 const maxUnauthenticated = 256
 
 // unauthenticatedConns tracks the unauthenticated connections. They must not be able to lock a member out, so a new connection never
 // waits for a slot: it evicts the oldest connection of the network that has the most.
 type unauthenticatedConns struct {
-	slots chan struct{} // holds one for each
+	slots chan struct{} // semaphore with one element per connection
 
 	mu  sync.Mutex
-	all []unauthenticatedConn // the oldest first
+	all []unauthenticatedConn // oldest first
 }
 
 type unauthenticatedConn struct {
@@ -29,8 +29,8 @@ func newUnauthenticatedConns() *unauthenticatedConns {
 	return &unauthenticatedConns{slots: make(chan struct{}, maxUnauthenticated)}
 }
 
-// add gives a connection a slot. The caller calls known once the other side has authenticated, or after Close. An evicted connection
-// is closed, and its readers and writers must then return.
+// add reserves a slot for a connection. The caller calls known once the other side has authenticated, or after Close.
+// An evicted connection is closed, and its readers and writers must then return.
 func (s *unauthenticatedConns) add(conn net.Conn) (known func()) {
 	c := unauthenticatedConn{conn, networkOf(conn.RemoteAddr())}
 	select {
@@ -50,11 +50,11 @@ func (s *unauthenticatedConns) add(conn net.Conn) (known func()) {
 	})
 }
 
-// evict closes a connection for a new one.
+// evict closes a connection to make room for a new one.
 func (s *unauthenticatedConns) evict(newest unauthenticatedConn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.all) == 0 { // all have become known at this moment
+	if len(s.all) == 0 { // all connections have just authenticated
 		return
 	}
 	count := map[netip.Prefix]int{newest.from: 1}
@@ -64,9 +64,9 @@ func (s *unauthenticatedConns) evict(newest unauthenticatedConn) {
 	_ = slices.MaxFunc(s.all, func(a, b unauthenticatedConn) int { return cmp.Compare(count[a.from], count[b.from]) }).Close()
 }
 
-// networkOf gives what one machine can have of addresses: one of IPv4, or 64 bits of IPv6.
+// networkOf returns the address range that a single machine can control: one IPv4 address, or an IPv6 /64.
 func networkOf(a net.Addr) netip.Prefix {
-	at, _ := netip.ParseAddrPort(a.String()) // others are one network
+	at, _ := netip.ParseAddrPort(a.String()) // all unparsable addresses count as one network
 	from := at.Addr().Unmap()
 	p, _ := from.Prefix(min(from.BitLen(), 64))
 	return p

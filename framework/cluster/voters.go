@@ -11,11 +11,11 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// maxVoters is how many stations vote where that many follow the leader. Otherwise one votes:
-// of two, either one could stop the other.
+// maxVoters is the number of voters if enough stations follow the leader. Otherwise there is one voter, because with
+// two, the failure of either would block the other.
 const maxVoters = 3
 
-// followTimeout is how long a station may take to follow a leader that it hears.
+// followTimeout is how long a station may take to catch up with a leader that it hears.
 const followTimeout = 10 * time.Minute
 
 // reconcileVoters makes the Raft configuration match the registry, if this station is the leader.
@@ -56,7 +56,7 @@ func (n *Node) removeStaleVoters(ctx context.Context, status cluster.Status) err
 	if len(unused()) == 0 {
 		return nil
 	}
-	if err := n.Registry.Sync(ctx); err != nil { // one who leads since a moment may not know the newest stations
+	if err := n.Registry.Sync(ctx); err != nil { // a new leader may not know the newest stations yet
 		return err
 	}
 	for _, voterID := range unused() {
@@ -67,8 +67,8 @@ func (n *Node) removeStaleVoters(ctx context.Context, status cluster.Status) err
 	return nil
 }
 
-// assignVotes has one station vote, or three. Nobody loses a vote for being silent: who removes voters by
-// a rule removes a majority one day.
+// assignVotes keeps the number of voters at one or three. A station never loses its vote for being unreachable, because
+// removing voters automatically would sooner or later remove a majority.
 func (n *Node) assignVotes(ctx context.Context, status cluster.Status, stations []registry.Station) error {
 	var voters, others []registry.Station
 	for _, s := range stations {
@@ -120,8 +120,8 @@ func (n *Node) catchUp(ctx context.Context) {
 	}
 }
 
-// follows asks a station whether it could vote now. That it answered lately is no ground: one
-// that is dead, or that answers here and does not hear the leader, would stop the cluster.
+// follows asks a station whether it could vote right now. A recent heartbeat is not enough: a voter that has just died,
+// or that reaches this station but not the leader, would block the cluster.
 func (n *Node) follows(ctx context.Context, station id.Station) bool {
 	o := n.peer(station)
 	if o == nil {
@@ -152,7 +152,7 @@ func (n *Node) Remove(ctx context.Context, station id.Station) error {
 	return n.Registry.RemoveStation(ctx, station)
 }
 
-// transferLeadership has another station lead, which asks for it.
+// transferLeadership hands the leadership to the requesting station.
 func (n *Node) transferLeadership(ctx context.Context, to id.Station, _ struct{}) (struct{}, error) {
 	status := n.status(ctx)
 	if !status.Leads {
