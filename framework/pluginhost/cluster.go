@@ -10,15 +10,15 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// watchPause is how long Watch waits before it asks a plugin again that did not answer.
+// watchPause is how long Watch waits before it retries a failed request.
 const watchPause = 200 * time.Millisecond
 
-// Cluster is the cluster plugin across restarts of its process. While the process is down,
-// Watch waits, and all else gives errs.Unavailable.
+// Cluster is the cluster plugin across restarts of its process. While the process is down, Watch blocks and all other
+// calls return errs.Unavailable.
 type Cluster struct {
 	kernelside.ClusterCalls
-	opening sync.Mutex    // held while a process is opened
-	open    *cluster.Open // how the next process is opened; nil before Open
+	opening sync.Mutex    // held while a process is being opened
+	open    *cluster.Open // the arguments for opening the next process; nil before Open
 }
 
 var (
@@ -26,7 +26,7 @@ var (
 	_ cluster.Voters = (*Cluster)(nil)
 )
 
-// Use gives what a supervisor does with a cluster plugin on behalf of c.
+// Use returns the supervisor callbacks that connect a cluster plugin to c.
 func (c *Cluster) Use(config plugin.Config) Use {
 	return Use{
 		Up: func(ctx context.Context, p *Plugin) error {
@@ -47,13 +47,13 @@ func (c *Cluster) Use(config plugin.Config) Use {
 	}
 }
 
-// Open implements cluster.Voters. Once it has succeeded, the next processes are opened too.
+// Open implements cluster.Voters. After it has succeeded, restarted processes are opened automatically.
 func (c *Cluster) Open(ctx context.Context, o cluster.Open) error {
 	c.opening.Lock()
 	defer c.opening.Unlock()
 	err := c.ClusterCalls.Open(ctx, o)
 	if err == nil {
-		o.Found, o.Recover = false, false // that is done
+		o.Found, o.Recover = false, false // these happen only once
 		c.open = &o
 	}
 	return err

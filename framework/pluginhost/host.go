@@ -1,6 +1,5 @@
-// Package pluginhost starts the plugin processes of a station, watches them, and starts them again when they die. It
-// knows what every plugin has in common and nothing of what one is for; it never restarts a station's work, only the
-// process that did it.
+// Package pluginhost starts a station's plugin processes, monitors them, and restarts them when they die. It handles
+// only what all plugins have in common. It restarts the process, but never retries the work that the process was doing.
 package pluginhost
 
 import (
@@ -15,37 +14,37 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Command is how to run a plugin.
+// Command describes how to run a plugin.
 type Command struct {
 	Path   string
-	Args   []string // without the program's name
-	SHA256 string   // of the program, 64 hex digits; any program at Path is run where it is empty
-	Env    []string // names of variables that the plugin inherits beside those that every plugin does
+	Args   []string // excluding the program name
+	SHA256 string   // expected checksum of the program, as 64 hex digits; empty skips the check
+	Env    []string // names of environment variables to inherit in addition to the default ones
 }
 
-// Spec says which plugin to run.
+// Spec describes a plugin to run.
 type Spec struct {
 	Kind     plugin.Kind
-	Name     string // as people know it: "tsv", "http"
+	Name     string // the name that operators see, such as "tsv" or "http"
 	Command  Command
-	Listener *os.File // the socket on which a transport answers; nil for others
+	Listener *os.File // the listening socket of a transport; nil for other kinds
 }
 
-// Host is what all plugins of one kernel share: the lifeline, and the private
-// folder of their sockets. Close it once their supervisors have stopped.
+// Host holds the resources that all plugins of one kernel share: the lifeline pipe and the private folder for their
+// sockets. Close it after all of its supervisors have stopped.
 type Host struct {
 	log      *slog.Logger
 	run      *runDir
-	lifeline *os.File // the end that plugins read
-	alive    *os.File // the end that the kernel holds; it must stay referenced
+	lifeline *os.File // the read end, which plugins inherit
+	alive    *os.File // the write end; it must stay referenced, or the garbage collector closes it
 
-	processors int // of the kernel, when it started
+	processors int // the kernel's GOMAXPROCS at startup
 
 	mu          sync.Mutex
-	supervisors []*Supervisor // those that have not ended, in the order in which they began
+	supervisors []*Supervisor // running supervisors, in start order
 }
 
-// New prepares to run plugins. The sockets of kernels that were killed are swept.
+// New returns a Host. It removes the socket folders that killed kernels have left behind.
 func New(log *slog.Logger) (*Host, error) {
 	run, err := newRunDir(os.TempDir())
 	if err != nil {
@@ -59,9 +58,9 @@ func New(log *slog.Logger) (*Host, error) {
 	return &Host{log: log, run: run, lifeline: r, alive: w, processors: runtime.GOMAXPROCS(0)}, nil
 }
 
-// Close ends whatever plugin is still there and removes the sockets' folder.
+// Close makes any remaining plugins exit and removes the socket folder.
 func (h *Host) Close() {
-	_ = h.alive.Close() // plugins end when they see it; there is no other use of the pipe
+	_ = h.alive.Close() // plugins exit when the lifeline closes
 	_ = h.lifeline.Close()
 	h.run.remove()
 }
@@ -72,14 +71,14 @@ func (h *Host) register(s *Supervisor) {
 	h.supervisors = append(h.supervisors, s)
 }
 
-// drop takes a supervisor that has ended off the list: a station that restarts within its process has others.
+// drop unregisters a stopped supervisor. A station that restarts within its process creates new ones.
 func (h *Host) drop(s *Supervisor) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.supervisors = slices.DeleteFunc(h.supervisors, func(other *Supervisor) bool { return other == s })
 }
 
-// Plugins says how all plugins are that have not been ended, in the order in which their supervision began.
+// Plugins returns the status of every supervised plugin, in start order.
 func (h *Host) Plugins() []Status {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -90,12 +89,13 @@ func (h *Host) Plugins() []Status {
 	return all
 }
 
-// Ask starts a plugin to learn who it is and what can be set, and ends it. It is not configured and gets no listener.
+// Ask starts a plugin, reads its description and available settings, and kills it. The plugin is not configured and
+// gets no listener.
 func (h *Host) Ask(ctx context.Context, s Spec) (plugin.Info, error) {
 	p, err := h.start(ctx, s)
 	if err != nil {
 		return plugin.Info{}, err
 	}
-	p.kill() // there is nothing that it could lose
+	p.kill() // it has no state to lose
 	return p.Info, nil
 }

@@ -16,21 +16,21 @@ import (
 )
 
 const (
-	maxLine  = 8 << 10 // bytes of a line that did not come through sdk.Log
-	maxLines = 1000    // that a plugin may log in a second
-	maxGrave = 100     // of WARN and above beyond these
+	maxLine  = 8 << 10 // length limit, in bytes, for a line that was not logged through sdk.Log
+	maxLines = 1000    // lines per second that a plugin may log
+	maxGrave = 100     // additional lines per second at level WARN and above
 )
 
-// sink takes the lines of one process, which go-plugin hands on. What go-plugin says itself is for debugging: the
-// supervisor reports deaths in better words. It is safe for concurrent use.
+// sink logs the output of one plugin process, which go-plugin forwards. go-plugin's own messages are logged at debug
+// level, because the supervisor reports exits more clearly. It is safe for concurrent use.
 type sink struct {
 	log     *slog.Logger
-	name    string // of the plugin
-	process string // the name under which go-plugin hands on lines; it speaks itself under others
+	name    string // the plugin's name
+	process string // the logger name of forwarded lines; go-plugin's own messages have other names
 
 	lines *rate.Limiter
-	grave *rate.Limiter // of WARN and above, beyond these
-	left  atomic.Int64  // lines left out since one was logged
+	grave *rate.Limiter // additional allowance for WARN and above
+	left  atomic.Int64  // number of lines dropped since the last logged one
 }
 
 func newSink(to *slog.Logger, s Spec) *sink {
@@ -40,9 +40,10 @@ func newSink(to *slog.Logger, s Spec) *sink {
 	}
 }
 
-// logger is what go-plugin logs to.
+// logger returns the logger for go-plugin.
 func (s *sink) logger() hclog.Logger {
-	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: s.name, Output: io.Discard, Level: hclog.Trace}) // go-plugin drops what is below the level
+	// The level is Trace because go-plugin drops lines below the logger's level.
+	l := hclog.NewInterceptLogger(&hclog.LoggerOptions{Name: s.name, Output: io.Discard, Level: hclog.Trace})
 	l.RegisterSink(s)
 	return l
 }
@@ -53,13 +54,13 @@ func (s *sink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	raw := true
 	for pair := range slices.Chunk(args, 2) {
 		if len(pair) == 2 && pair[0] == "timestamp" {
-			raw = false // go-plugin has read the line as one of the log; the station's own has a time
+			raw = false // go-plugin parsed a structured line; the station's logger adds its own time
 		} else if len(pair) == 2 {
 			pair[1] = whole(pair[1])
 			pairs = append(pairs, pair)
 		}
 	}
-	// go-plugin reads them into a map: the order in which the plugin wrote them is lost.
+	// go-plugin parses the pairs into a map, which loses their order.
 	slices.SortFunc(pairs, func(a, b []any) int { return strings.Compare(fmt.Sprint(a[0]), fmt.Sprint(b[0])) })
 	switch {
 	case name != s.process:
@@ -79,8 +80,8 @@ func (s *sink) Accept(name string, level hclog.Level, msg string, args ...any) {
 	s.log.Log(ctx, to, msg, slices.Concat(pairs...)...)
 }
 
-// whole gives a number without a fraction as one: JSON, through which it came, knows
-// floating-point numbers alone, and 1048576 would be logged as 1.048576e+06.
+// whole converts a float64 without a fraction to an integer. JSON decoding turns all numbers into floats, so 1048576
+// would otherwise be logged as 1.048576e+06.
 func whole(v any) any {
 	if f, ok := v.(float64); ok && f == math.Trunc(f) && math.Abs(f) < 1<<53 {
 		return int64(f)
@@ -88,7 +89,7 @@ func whole(v any) any {
 	return v
 }
 
-// close tells how many lines were left out.
+// close logs the number of dropped lines, if there are any.
 func (s *sink) close() {
 	if left := s.left.Swap(0); left > 0 {
 		s.log.Warn("the plugin wrote too much; lines were left out", "lines", left, "allowed_per_second", maxLines)
@@ -107,8 +108,8 @@ func levelOf(level hclog.Level) slog.Level {
 	return slog.LevelDebug
 }
 
-// ofText is for a line that is not one of the log: somebody wanted it to be read. go-plugin knows the stack of a panic
-// as an error, and takes most other lines for debugging.
+// ofText returns the level and message for an unstructured line. go-plugin classifies a panic's stack trace as an error
+// and most other lines as debug output. ofText raises those to Info, because they were printed to be read.
 func ofText(level slog.Level, line string) (slog.Level, string) {
 	if len(line) > maxLine {
 		line = line[:maxLine] + "…"

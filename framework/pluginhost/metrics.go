@@ -9,19 +9,19 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// metricsTimeout is how long a plugin may take to say what it counts.
+// metricsTimeout is how long a plugin may take to report its metrics.
 const metricsTimeout = 2 * time.Second
 
-// Report is what a plugin counts, and how it is.
+// Report holds the status and the metrics of a plugin.
 type Report struct {
 	Status  Status
-	Metrics []plugin.Metric // that pass plugin.CheckMetrics
+	Metrics []plugin.Metric // validated by plugin.CheckMetrics
 	Runtime plugin.Runtime
-	Err     error // why there are none: the plugin is down, silent, or reports what is not sound
+	Err     error // why there are no metrics: the plugin is down, did not respond, or sent invalid ones
 }
 
-// Reports asks all plugins at once what they count, in the order in which their supervision began. One that does not
-// answer in two seconds costs its own report alone.
+// Reports requests the metrics of all plugins concurrently, and returns them in start order. If a plugin does not
+// respond within two seconds, only its own report has an error.
 func (h *Host) Reports(ctx context.Context) []Report {
 	h.mu.Lock()
 	list := append([]*Supervisor(nil), h.supervisors...)

@@ -10,15 +10,15 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// ownerFile holds the name of the storage that a data folder belongs to. Another
-// storage would not find the objects in it, and start an empty station.
+// ownerFile holds the name of the storage plugin that owns a data folder. A different plugin would not find the objects
+// in the folder, and would start an empty station.
 //
-// The name is the one that the plugin gives itself (plugin.Info.Name). Neither the
-// label of its block nor the path of its program counts, so both may change.
+// The name is the one that the plugin reports (plugin.Info.Name). The label of its configuration block and the path of
+// its program are not used, so both may change.
 const ownerFile = "storage.txt"
 
-// checkOwner gives errs.Invalid for a data folder of another storage than name. It
-// changes nothing. Marked says that the folder has an ownerFile.
+// checkOwner returns errs.Invalid if a data folder belongs to a storage plugin other than name. It changes nothing.
+// marked reports whether the folder has an ownerFile.
 func checkOwner(dir, name string) (marked bool, err error) {
 	owner, marked, err := readOwner(dir)
 	if err != nil {
@@ -34,7 +34,7 @@ func checkOwner(dir, name string) (marked bool, err error) {
 	return marked, nil
 }
 
-// readOwner gives the name of a folder's storage, empty where nothing says it.
+// readOwner returns the name of the storage plugin that owns a folder, or "" if that is unknown.
 func readOwner(dir string) (name string, marked bool, err error) {
 	text, err := os.ReadFile(filepath.Join(dir, ownerFile))
 	if err == nil {
@@ -44,7 +44,7 @@ func readOwner(dir string) (name string, marked bool, err error) {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return "", false, err
 	}
-	// Folders that are older than ownerFile: tsv writes this file before any other.
+	// The folder may predate ownerFile. The tsv plugin writes station.tsv before any other file.
 	_, err = os.Stat(filepath.Join(dir, "station.tsv"))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", false, nil
@@ -52,10 +52,10 @@ func readOwner(dir string) (name string, marked bool, err error) {
 	return "tsv", false, err
 }
 
-// writeOwner makes a folder a storage's own, once the storage has opened it. If a crash takes the file, the next start
-// writes it again.
+// writeOwner records the owner of a folder after the storage plugin has opened it. If a crash loses the file, the next
+// start writes it again.
 func writeOwner(dir, name string) error {
-	err := os.MkdirAll(dir, 0o700) // a storage may keep its data elsewhere
+	err := os.MkdirAll(dir, 0o700) // the plugin may keep its data elsewhere
 	if err == nil {
 		err = os.WriteFile(filepath.Join(dir, ownerFile), []byte(name+"\n"), 0o600)
 	}

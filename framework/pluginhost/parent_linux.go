@@ -2,7 +2,7 @@ package pluginhost
 
 import "syscall"
 
-// endWithParent has the system kill a plugin when the thread ends that started it. Go ends no thread but
-// those to which a goroutine was locked, and the kernel locks none. So that is when the kernel ends, and a
-// plugin that is frozen then, and cannot read its lifeline, ends too.
+// endWithParent makes Linux kill a plugin when the thread that started it exits. Go only ends threads that a goroutine
+// was locked to, and the station's kernel locks none, so this happens when the kernel exits. It also covers a frozen
+// plugin, which cannot read its lifeline.
 func endWithParent(a *syscall.SysProcAttr) { a.Pdeathsig = syscall.SIGKILL }

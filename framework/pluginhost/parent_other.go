@@ -4,5 +4,5 @@ package pluginhost
 
 import "syscall"
 
-// endWithParent has no counterpart here: a plugin that is frozen when its kernel is killed ends when it goes on.
+// endWithParent does nothing on this system. A plugin that is frozen when its kernel is killed exits once it resumes.
 func endWithParent(*syscall.SysProcAttr) {}

@@ -21,9 +21,9 @@ import (
 )
 
 const (
-	startTimeout = 30 * time.Second // from starting a process to the end of its handshake: a machine that boots may be slow
-	closeTimeout = 10 * time.Second // for an orderly Close; the process is killed then
-	killTimeout  = 2 * time.Second  // for go-plugin to tidy up after a process that is gone
+	startTimeout = 30 * time.Second // from process start to the end of the handshake; a booting machine may be slow
+	closeTimeout = 10 * time.Second // for a graceful Close, after which the process is killed
+	killTimeout  = 2 * time.Second  // for go-plugin to clean up after the process has exited
 )
 
 // Plugin is one running plugin process.
@@ -36,13 +36,13 @@ type Plugin struct {
 	cluster   *kernelside.ClusterClient   // nil for other kinds
 	client    *goplugin.Client
 	cmd       *exec.Cmd
-	gone      chan struct{} // closed once the process has ended
+	gone      chan struct{} // closed once the process has exited
 	link      *net.UnixConn
-	dir       string // for sockets
+	dir       string // folder for sockets
 	log       *sink
 }
 
-// start runs a plugin and shakes hands with it. It is not configured yet.
+// start runs a plugin and completes the handshake. It does not configure the plugin.
 func (h *Host) start(ctx context.Context, s Spec) (*Plugin, error) {
 	failed := func(err error) error {
 		return fmt.Errorf("the %s plugin %q (%s) did not start: %w", s.Kind, s.Name, s.Command.Path, err)
@@ -55,13 +55,14 @@ func (h *Host) start(ctx context.Context, s Spec) (*Plugin, error) {
 		return nil, failed(err)
 	}
 	defer theirs.Close()               //nolint:errcheck // the process has its own descriptor
-	exited, theirEnd, err := os.Pipe() // nobody writes: it ends with the process
+	exited, theirEnd, err := os.Pipe() // never written to; a read returns when the process exits
 	if err != nil {
 		return nil, failed(errors.Join(err, link.Close()))
 	}
 	defer theirEnd.Close() //nolint:errcheck // the process has its own descriptor
 	p := &Plugin{log: newSink(h.log, s), link: link, dir: h.run.path, gone: make(chan struct{})}
-	p.cmd = h.command(s, map[string]*os.File{kernelside.LifelineEnv: h.lifeline, kernelside.LinkEnv: theirs, kernelside.ListenerEnv: s.Listener})
+	p.cmd = h.command(s,
+		map[string]*os.File{kernelside.LifelineEnv: h.lifeline, kernelside.LinkEnv: theirs, kernelside.ListenerEnv: s.Listener})
 	p.cmd.ExtraFiles = append(p.cmd.ExtraFiles, theirEnd)
 	p.client = goplugin.NewClient(&goplugin.ClientConfig{
 		HandshakeConfig:  kernelside.Handshake,
@@ -74,12 +75,12 @@ func (h *Host) start(ctx context.Context, s Spec) (*Plugin, error) {
 		GRPCDialOptions:  kernelside.DialOptions(),
 	})
 	err = p.connect(ctx, s)
-	_ = theirEnd.Close() // now the process alone has it
+	_ = theirEnd.Close() // now only the process holds the write end
 	go func() {
 		defer close(p.gone)
 		_, _ = exited.Read(make([]byte, 1))
 		_ = exited.Close()
-		for p.cmd.Process != nil && !p.client.Exited() { // for a moment
+		for p.cmd.Process != nil && !p.client.Exited() { // go-plugin notices the exit a moment later
 			time.Sleep(time.Millisecond)
 		}
 	}()
@@ -90,10 +91,10 @@ func (h *Host) start(ctx context.Context, s Spec) (*Plugin, error) {
 	return p, nil
 }
 
-// connect shakes hands and learns who the plugin is.
+// connect performs the handshake and reads the plugin's Info.
 func (p *Plugin) connect(ctx context.Context, s Spec) error {
 	conn, err := p.client.Client()
-	switch { // go-plugin has no values for these
+	switch { // go-plugin has no sentinel errors for these cases
 	case err == nil:
 	case strings.Contains(err.Error(), "ncompatible API version"):
 		return errors.New("it was built for another version of the station; build it again with the module github.com/dbbasic/station of this one")
@@ -127,12 +128,12 @@ func (p *Plugin) connect(ctx context.Context, s Spec) error {
 	return nil
 }
 
-// Configure tells the plugin what it needs to know.
+// Configure sends the plugin its configuration.
 func (p *Plugin) Configure(ctx context.Context, c plugin.Config) error {
 	return p.common.Configure(ctx, c)
 }
 
-// Serve lets a transport answer its clients with what station says, until ctx ends. It is called once.
+// Serve passes the requests of a transport's clients to station until ctx ends. It must be called only once.
 func (p *Plugin) Serve(ctx context.Context, station http.Handler) error {
 	at := &net.UnixAddr{Net: "unix", Name: filepath.Join(p.dir, strconv.Itoa(p.PID()))}
 	streams, err := net.ListenUnix("unix", at)
@@ -142,15 +143,15 @@ func (p *Plugin) Serve(ctx context.Context, station http.Handler) error {
 	return p.transport.Serve(ctx, streams, station)
 }
 
-// PID is the id of the process.
+// PID returns the process ID.
 func (p *Plugin) PID() int { return p.cmd.Process.Pid }
 
-// death says how the process ended, once it is gone.
+// death returns an error that describes how the process exited. Call it only after p.gone is closed.
 func (p *Plugin) death() error {
 	return fmt.Errorf("its process %d ended: %s", p.PID(), p.cmd.ProcessState)
 }
 
-// close ends the plugin in an orderly way, and kills it if it does not end.
+// close shuts the plugin down gracefully, and kills it if that takes longer than closeTimeout.
 func (p *Plugin) close(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, closeTimeout)
 	defer cancel()
@@ -159,17 +160,17 @@ func (p *Plugin) close(ctx context.Context) error {
 	return err
 }
 
-// kill ends the process and those that it started with SIGKILL, which a frozen one obeys too. go-plugin's
-// own Kill asks the plugin first, for which a frozen one lets it wait for ever.
+// kill sends SIGKILL to the plugin's process group, which also works on a frozen process. go-plugin's own Kill first
+// asks the plugin to exit, and would wait forever for a frozen one.
 func (p *Plugin) kill() {
-	if p.cmd.Process != nil && !p.client.Exited() { // else its number may be another's by now
-		_ = syscall.Kill(-p.PID(), syscall.SIGKILL) // the process is gone already, or about to be
+	if p.cmd.Process != nil && !p.client.Exited() { // otherwise the PID may have been reused
+		_ = syscall.Kill(-p.PID(), syscall.SIGKILL) // fails only if the process has exited or is exiting
 	}
-	_ = p.link.Close() // who uses it may have closed it already
+	_ = p.link.Close() // its user may have closed it already
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		p.client.Kill() // and its goroutines have read all that the process wrote
+		p.client.Kill() // also waits until go-plugin has read all of the process's output
 		p.log.close()
 	}()
 	select {
@@ -178,10 +179,10 @@ func (p *Plugin) kill() {
 	}
 }
 
-// errSilent is a ping without any answer in time.
+// errSilent means that a ping timed out.
 var errSilent = fmt.Errorf("no answer within %v", pingTimeout)
 
-// ping asks for the plugin's health. An error is what came instead of it.
+// ping requests the plugin's health. An error means that the request failed, not that the plugin is unhealthy.
 func (p *Plugin) ping(ctx context.Context) (plugin.Health, error) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()

@@ -10,9 +10,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// runDir is a private folder for the sockets between a kernel and its plugins. It lies in the system's temporary folder
-// because the path of a unix socket has about 100 bytes at most. Its owner holds a lock in it, so that the folders of
-// kernels that were killed can be told from those in use.
+// runDir is a private folder for the sockets between a kernel and its plugins. It is in the system's temporary folder
+// because Unix socket paths are limited to about 100 bytes. Its owner holds a lock file in it, which distinguishes
+// folders in use from those that killed kernels have left behind.
 type runDir struct {
 	path string
 	lock *os.File
@@ -20,9 +20,9 @@ type runDir struct {
 
 const lockName = "lock"
 
-// maxParent is the most bytes that the path of the temporary folder may have: the 104 bytes of a socket's path on the
-// strictest systems, less what this package and go-plugin append ("/station-4294967295-1234567890",
-// "/plugin-dir1234567890", "/plugin1234567890" and the end of the string).
+// maxParent is the maximum length of the temporary folder's path. It is the 104 bytes that the strictest systems allow
+// for a socket path, minus what this package and go-plugin append: "/station-4294967295-1234567890",
+// "/plugin-dir1234567890", "/plugin1234567890" and the terminating NUL.
 const maxParent = 104 - 30 - 21 - 17 - 1
 
 func newRunDir(parent string) (*runDir, error) {
@@ -35,7 +35,7 @@ func newRunDir(parent string) (*runDir, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The lock gets its name once it is held: a sweep sees none or a held one.
+	// Lock the file before giving it its name, so that sweep never sees it unlocked.
 	f, err := os.CreateTemp(path, "new-")
 	if err == nil {
 		err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB)
@@ -49,12 +49,12 @@ func newRunDir(parent string) (*runDir, error) {
 	return &runDir{path: path, lock: f}, nil
 }
 
-// sweep removes the folders whose owner is gone. A folder without a lock file
-// is one that is just being made, or not ours: it stays.
+// sweep removes the folders whose owner has exited. It skips a folder without a lock file, which is either still being
+// created or not a runDir.
 func sweep(parent, prefix string) {
 	old, err := filepath.Glob(filepath.Join(parent, prefix+"*"))
 	if err != nil {
-		return // only a malformed pattern gives an error; old folders do no harm
+		return // only a malformed pattern fails, and old folders are harmless
 	}
 	for _, path := range old {
 		info, err := os.Lstat(path)
@@ -62,20 +62,20 @@ func sweep(parent, prefix string) {
 			continue
 		}
 		if stat, ok := info.Sys().(*syscall.Stat_t); !ok || int(stat.Uid) != os.Getuid() {
-			continue // anybody may make a folder of that name
+			continue // any user can create a folder with this name
 		}
 		f, err := os.OpenFile(filepath.Join(path, lockName), os.O_RDWR|unix.O_NOFOLLOW, 0)
 		if err != nil {
 			continue
 		}
 		if unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
-			_ = os.RemoveAll(path) // what cannot be removed is tried again at the next start
+			_ = os.RemoveAll(path) // retried at the next start if it fails
 		}
 		_ = f.Close()
 	}
 }
 
 func (r *runDir) remove() {
-	_ = os.RemoveAll(r.path) // the next start sweeps what remains
+	_ = os.RemoveAll(r.path) // the next start sweeps any leftovers
 	_ = r.lock.Close()
 }

@@ -10,8 +10,8 @@ import (
 // Storage is the station's storage across restarts of its plugin.
 type Storage struct{ kernelside.StorageCalls }
 
-// Use gives what a supervisor does with a storage plugin on behalf of s. A data folder
-// that belongs to another storage is refused.
+// Use returns the supervisor callbacks that connect a storage plugin to s. They reject a data folder that belongs to a
+// different storage plugin.
 func (s *Storage) Use(c plugin.Config) Use {
 	return Use{
 		Up: func(ctx context.Context, p *Plugin) error {

@@ -15,44 +15,43 @@ import (
 
 const (
 	pingEvery   = time.Second
-	pingTimeout = 5 * time.Second // the kernel kills a plugin that is silent for as long
-	maxMisses   = 3               // or whose answers to as many pings in a row are errors
+	pingTimeout = 5 * time.Second // a plugin that does not respond for this long is killed
+	maxMisses   = 3               // a plugin that fails this many pings in a row is killed
 
-	backoffMin = 100 * time.Millisecond // before a plugin is started again
-	backoffMax = 10 * time.Second       // if it fails to start again and again
+	backoffMin = 100 * time.Millisecond // initial delay before a restart
+	backoffMax = 10 * time.Second       // maximum delay after repeated failures to start
 
-	maxProblem = 1000 // bytes of what a status says of a problem
+	maxProblem = 1000 // maximum length of Status.Problem, in bytes
 )
 
-// Use is what the kernel does with a plugin.
+// Use holds the callbacks through which the kernel uses a plugin.
 type Use struct {
-	// Up configures a plugin that was just started and begins to use it. An
-	// error means that this process cannot be used.
+	// Up configures a newly started plugin and puts it into service. An error means that this process cannot be used.
 	Up func(ctx context.Context, p *Plugin) error
-	// Serve, where there is one, lasts as long as the plugin is of use; it ends
-	// when ctx does. An error means that the process must be replaced.
+	// Serve is optional. It runs while the plugin is in service, and returns when ctx ends. An error means that the
+	// process must be replaced.
 	Serve func(ctx context.Context, p *Plugin) error
-	// Down stops using the plugin; err says why. It comes after every successful Up.
+	// Down takes the plugin out of service; err is the reason. It is called once for every successful Up.
 	Down func(err error)
 }
 
-// Status is what a supervisor says of its plugin.
+// Status is the state of a supervised plugin.
 type Status struct {
 	Spec     Spec
-	Info     plugin.Info // of the process that was up last; Version is empty before the first
-	PID      int         // 0 while it is down
-	Since    time.Time   // since when it is up; zero while it is down
-	Problem  string      // one line; empty while all is well
-	Restarts int         // how often it was started again, in vain too
+	Info     plugin.Info // from the last process that was up; Version is empty before the first
+	PID      int         // 0 while the plugin is down
+	Since    time.Time   // when the plugin came up; zero while it is down
+	Problem  string      // one line; empty while the plugin is healthy
+	Restarts int         // number of restarts, including failed ones
 
-	LastProblem string    // the last Problem, also when it is over; empty if there was none
-	LastSeen    time.Time // when LastProblem was seen last
+	LastProblem string    // the most recent Problem, even if it is resolved; empty if there was none
+	LastSeen    time.Time // when LastProblem was last observed
 }
 
-// Healthy reports whether the plugin is up and says that it is well.
+// Healthy reports whether the plugin is up and has no problem.
 func (s *Status) Healthy() bool { return s.PID != 0 && s.Problem == "" }
 
-// trouble keeps what is wrong, which may be any text of a plugin.
+// trouble records a problem. It sanitizes and truncates the text, which may come from the plugin.
 func (s *Status) trouble(text string) {
 	text = strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
 	if len(text) > maxProblem {
@@ -71,11 +70,11 @@ type Supervisor struct {
 
 	mu      sync.Mutex
 	status  Status
-	current *Plugin // nil while it is down
+	current *Plugin // nil while the plugin is down
 }
 
-// Supervise starts a plugin and keeps it running until Stop. The first start
-// is part of the call: its error is returned and nothing goes on.
+// Supervise starts a plugin and keeps it running until Stop is called. The first start is synchronous: if it fails,
+// Supervise returns the error and does not retry.
 func (h *Host) Supervise(ctx context.Context, spec Spec, use Use) (*Supervisor, error) {
 	for _, name := range spec.Command.Env {
 		if _, ok := os.LookupEnv(name); !ok {
@@ -95,14 +94,14 @@ func (h *Host) Supervise(ctx context.Context, spec Spec, use Use) (*Supervisor, 
 	return s, nil
 }
 
-// Stop ends the plugin in an orderly way and waits until it is gone.
+// Stop shuts the plugin down gracefully and waits until it has exited.
 func (s *Supervisor) Stop() {
 	s.stop()
 	<-s.done
 	s.host.drop(s)
 }
 
-// Status says how the plugin is.
+// Status returns the plugin's current status.
 func (s *Supervisor) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -115,7 +114,7 @@ func (s *Supervisor) setStatus(f func(*Status)) {
 	f(&s.status)
 }
 
-// up starts a process and brings it into use.
+// up starts a process and puts it into service.
 func (s *Supervisor) up(ctx context.Context) (*Plugin, error) {
 	p, err := s.host.start(ctx, s.spec)
 	if err != nil {
@@ -125,7 +124,7 @@ func (s *Supervisor) up(ctx context.Context) (*Plugin, error) {
 		p.kill()
 		return nil, fmt.Errorf("the %s plugin %q cannot serve: %w", s.spec.Kind, s.spec.Name, err)
 	}
-	level := slog.LevelDebug // a start is told once, by the station
+	level := slog.LevelDebug // the station logs the first start itself
 	s.setStatus(func(st *Status) {
 		s.current = p
 		st.Info, st.PID, st.Since, st.Problem = p.Info, p.PID(), time.Now(), ""
@@ -137,7 +136,8 @@ func (s *Supervisor) up(ctx context.Context) (*Plugin, error) {
 	return p, nil
 }
 
-// bring brings a process into use, for which it may need long (a journal to replay), but must answer pings meanwhile.
+// bring calls Use.Up. That may take a long time, for example to replay a journal, but the plugin must respond to pings
+// meanwhile.
 func (s *Supervisor) bring(ctx context.Context, p *Plugin) error {
 	up, cancel := context.WithCancelCause(ctx)
 	pinged := make(chan struct{})
@@ -168,7 +168,7 @@ func (s *Supervisor) run(ctx context.Context, p *Plugin) {
 			if ctx.Err() != nil {
 				return
 			}
-			if time.Since(began) > pingEvery { // it served: only starts that fail make the next ones wait
+			if time.Since(began) > pingEvery { // the plugin ran for a while; back off only after failed starts
 				wait = backoffMin
 			}
 			s.host.log.Error("plugin is down and is started again", "kind", s.spec.Kind, "plugin", s.spec.Name, "error", err)
@@ -188,16 +188,16 @@ func (s *Supervisor) run(ctx context.Context, p *Plugin) {
 	}
 }
 
-// watch uses a plugin until it is gone, fails, or ctx ends, in which case it
-// is ended in an orderly way. Its process has been killed when watch returns.
+// watch keeps a plugin in service until it exits or fails, or until ctx ends, in which case it is shut down gracefully.
+// The process has been killed when watch returns.
 func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 	use, cancel := context.WithCancel(ctx)
 	defer cancel()
 	failed := make(chan error, 2) // one from each goroutine below
-	served := make(chan error, 1) // what Serve gave
+	served := make(chan error, 1) // the result of Use.Serve
 	var all sync.WaitGroup
 	fail := func(err error) {
-		if use.Err() == nil { // else that is why, and no failure
+		if use.Err() == nil { // otherwise the cancellation caused the error
 			failed <- err
 		}
 	}
@@ -217,13 +217,13 @@ func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 	case <-p.gone:
 		err = p.death()
 	case err = <-failed:
-		select { // a call that fails may be how a death shows first
+		select { // a failed call may be the first sign that the process has died
 		case <-p.gone:
 			err = p.death()
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
-	s.setStatus(func(st *Status) { // first, so that no call is refused by a station that says that it is ready
+	s.setStatus(func(st *Status) { // first, so that the station never reports ready while it rejects calls
 		s.current = nil
 		st.PID, st.Since = 0, time.Time{}
 		st.trouble(err.Error())
@@ -235,7 +235,7 @@ func (s *Supervisor) watch(ctx context.Context, p *Plugin) (err error) {
 	return err
 }
 
-// serve lets the plugin serve until ctx ends; an earlier end is an error.
+// serve runs Use.Serve until ctx ends. It is an error if Serve returns earlier.
 func (s *Supervisor) serve(ctx context.Context, p *Plugin) error {
 	if s.use.Serve == nil {
 		<-ctx.Done()
@@ -251,7 +251,8 @@ func (s *Supervisor) serve(ctx context.Context, p *Plugin) error {
 	return fmt.Errorf("it stopped serving: %w", err)
 }
 
-// finish ends a plugin at the end of its kernel, after its Serve gave err: in order if it ended in order, else at once.
+// finish stops a plugin when the kernel shuts down. err is the result of Use.Serve: if it is nil, the plugin is closed
+// gracefully, and otherwise it is killed.
 func (s *Supervisor) finish(ctx context.Context, p *Plugin, err error) {
 	if err == nil {
 		err = p.close(context.WithoutCancel(ctx))
@@ -263,8 +264,8 @@ func (s *Supervisor) finish(ctx context.Context, p *Plugin, err error) {
 	}
 }
 
-// pinging asks the plugin every second how it is, until it is silent, has missed too many pings in a row, or ctx ends.
-// A plugin that says that it is not well is alive.
+// pinging pings the plugin every second, until a ping times out, maxMisses pings in a row fail, or ctx ends. A plugin
+// that reports a problem still counts as alive.
 func (s *Supervisor) pinging(ctx context.Context, p *Plugin) error {
 	tick := time.NewTicker(pingEvery)
 	defer tick.Stop()
@@ -290,7 +291,7 @@ func (s *Supervisor) pinging(ctx context.Context, p *Plugin) error {
 		misses = 0
 		s.setStatus(func(st *Status) {
 			switch {
-			case health.OK && st.PID == 0: // why it is not in use stays
+			case health.OK && st.PID == 0: // keep the reason why the plugin is out of service
 			case health.OK:
 				st.Problem = ""
 			case health.Problem == "":

@@ -1,5 +1,5 @@
-// Package listen opens the sockets on which a station's transports answer. The kernel holds them and lends them to the
-// transports' processes, so that none is lost when such a process dies.
+// Package listen opens the listening sockets of a station's transports. The kernel owns the sockets and passes them to
+// the transport processes, so a socket stays open when such a process dies.
 package listen
 
 import (
@@ -18,16 +18,16 @@ import (
 	"time"
 )
 
-// maxPath is the longest path of a unix socket that every system takes.
+// maxPath is the longest Unix socket path that all systems accept.
 const maxPath = 103
 
-// Address is where a transport answers: a TCP port, or the path of a unix socket.
+// Address is the address that a transport listens on: a TCP port or the path of a Unix socket.
 type Address struct {
 	Network string // "tcp" or "unix"
 	Text    string // HOST:PORT, or the path
 }
 
-// String gives the address as Parse reads it.
+// String returns the address in the form that Parse accepts.
 func (a Address) String() string {
 	if a.Network == "unix" {
 		return "unix:" + a.Text
@@ -35,13 +35,13 @@ func (a Address) String() string {
 	return a.Text
 }
 
-// Local reports whether this machine alone reaches the address.
+// Local reports whether the address is reachable only from this machine.
 func (a Address) Local() bool {
 	host, _ := a.split()
 	return a.Network == "unix" || host.IsLoopback()
 }
 
-// Overlaps reports whether a client could mean both addresses.
+// Overlaps reports whether one connection could match both addresses.
 func (a Address) Overlaps(b Address) bool {
 	if a.Network != "tcp" || b.Network != "tcp" {
 		return a == b && a.Text != ""
@@ -51,11 +51,11 @@ func (a Address) Overlaps(b Address) bool {
 	if port != other || port == 0 {
 		return false
 	}
-	all := netip.IPv6Unspecified() // with IPv4
+	all := netip.IPv6Unspecified() // includes IPv4
 	return x == y || x == all || y == all || x.Is4() == y.Is4() && (x.IsUnspecified() || y.IsUnspecified())
 }
 
-// split gives the parts of a TCP address, which Parse has found to be one. No host is all addresses.
+// split returns the host and port of a TCP address that Parse has validated. An empty host means all addresses.
 func (a Address) split() (host netip.Addr, port uint64) {
 	name, number, _ := net.SplitHostPort(a.Text)
 	port, _ = strconv.ParseUint(number, 10, 16)
@@ -69,8 +69,8 @@ func (a Address) split() (host netip.Addr, port uint64) {
 	return host.Unmap(), port
 }
 
-// Parse reads HOST:PORT or unix:PATH, where a relative path is one below dir. HOST is an
-// IP address of this machine, localhost, or empty for all addresses.
+// Parse parses HOST:PORT or unix:PATH. A relative PATH is resolved against dir. HOST is an IP address of this machine,
+// localhost, or empty for all addresses.
 func Parse(text, dir string) (Address, error) {
 	if path, ok := strings.CutPrefix(text, "unix:"); ok {
 		return parsePath(path, dir)
@@ -83,7 +83,8 @@ func Parse(text, dir string) (Address, error) {
 		return Address{}, fmt.Errorf("%q is no address: the port must be a number up to 65535, where 0 picks a free one", text)
 	}
 	if _, err := netip.ParseAddr(host); err != nil && host != "" && host != "localhost" {
-		return Address{}, fmt.Errorf("%q is no address of this machine: before the port there must be an IP address such as 127.0.0.1", text)
+		return Address{}, fmt.Errorf("%q is no address of this machine: before the port there must be an IP address such as 127.0.0.1",
+			text)
 	}
 	return Address{Network: "tcp", Text: text}, nil
 }
@@ -95,49 +96,53 @@ func parsePath(path, dir string) (Address, error) {
 	if !filepath.IsAbs(path) {
 		path = filepath.Join(dir, path)
 	}
-	if strings.HasPrefix(path, "@") { // Linux takes that for a name that is no file, and anybody could connect
+	if strings.HasPrefix(path, "@") { // Linux would create an abstract socket, to which any user can connect
 		path = "./" + path
 	}
 	if len(path) > maxPath {
-		return Address{}, fmt.Errorf("the path of the socket %s has %d bytes: a system takes %d, so name a shorter one", path, len(path), maxPath)
+		return Address{}, fmt.Errorf("the path of the socket %s has %d bytes: a system takes %d, so name a shorter one",
+			path, len(path), maxPath)
 	}
 	return Address{Network: "unix", Text: path}, nil
 }
 
-// Socket is an open socket that waits for clients.
+// Socket is a listening socket.
 type Socket struct {
-	File *os.File // to be passed to processes
-	Addr net.Addr // with the port that was picked
+	File *os.File // the descriptor to pass to transport processes
+	Addr net.Addr // includes the actual port
 
-	made  fs.FileInfo // of a unix socket's file
+	made  fs.FileInfo // the file of a Unix socket; nil for TCP
 	close func() error
 }
 
-// Open begins to listen. A unix socket is for its user alone. In its place may be one that nobody answers on, which a
-// station that was killed has left; anything else stays, and is an error.
+// Open starts listening on an address. Only the current user can connect to a Unix socket. Open replaces a stale socket
+// file that a killed station has left behind. Any other file at the path is kept and causes an error.
 func Open(ctx context.Context, a Address) (*Socket, error) {
 	if a.Network == "unix" {
 		return openUnix(ctx, a)
 	}
 	var c net.ListenConfig
-	c.SetMultipathTCP(false) // it has no filter, see quiet
+	c.SetMultipathTCP(false) // MPTCP does not support socket filters; see quiet
 	l, err := c.Listen(ctx, a.protocol(), a.Text)
 	if err != nil {
-		return nil, fmt.Errorf("cannot listen on %s (is another station running?): %w; --listen, or listen in station.hcl, names another address", a.Text, err)
+		return nil, fmt.Errorf(
+			"cannot listen on %s (is another station running?): %w; --listen, or listen in station.hcl, names another address", a.Text,
+			err)
 	}
-	defer l.Close() //nolint:errcheck // the copy of its descriptor stays open
+	defer l.Close() //nolint:errcheck // the duplicated descriptor stays open
 	tcp, ok := l.(*net.TCPListener)
 	if !ok {
 		return nil, errors.New("the listener is not TCP")
 	}
 	if at, ok := l.Addr().(*net.TCPAddr); a.Local() && (!ok || !at.IP.IsLoopback()) {
-		return nil, fmt.Errorf("cannot listen on %s: this machine takes it for %s, which is not on loopback; use 127.0.0.1", a.Text, l.Addr())
+		return nil, fmt.Errorf("cannot listen on %s: this machine takes it for %s, which is not on loopback; use 127.0.0.1",
+			a.Text, l.Addr())
 	}
 	return newSocket(tcp, nil)
 }
 
-// protocol is what package net calls that of a TCP address. With "tcp" 0.0.0.0 would be all
-// IPv6 addresses too, which a firewall for IPv4 leaves open.
+// protocol returns the network name of a TCP address for package net. With plain "tcp", 0.0.0.0 would also listen on
+// all IPv6 addresses, which an IPv4 firewall leaves open.
 func (a Address) protocol() string {
 	if at, err := netip.ParseAddrPort(a.Text); err == nil && at.Addr().Is4() {
 		return "tcp4"
@@ -145,7 +150,7 @@ func (a Address) protocol() string {
 	return "tcp"
 }
 
-// masked keeps two sockets from being made at once, since the mask is the process's.
+// masked serializes the creation of Unix sockets, because the umask is process-wide.
 var masked sync.Mutex
 
 func openUnix(ctx context.Context, a Address) (*Socket, error) {
@@ -153,14 +158,14 @@ func openUnix(ctx context.Context, a Address) (*Socket, error) {
 		return nil, err
 	}
 	masked.Lock()
-	old := syscall.Umask(0o177) // so that at no moment anybody else can connect
+	old := syscall.Umask(0o177) // leaves no window in which another user can connect
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: a.Text, Net: "unix"})
 	syscall.Umask(old)
 	masked.Unlock()
 	if err != nil {
 		return nil, fmt.Errorf("cannot listen on %s: %w", a, err)
 	}
-	defer l.Close() //nolint:errcheck // the copy of its descriptor stays open
+	defer l.Close() //nolint:errcheck // the duplicated descriptor stays open
 	l.SetUnlinkOnClose(false)
 	made, err := os.Lstat(a.Text)
 	if err != nil {
@@ -169,7 +174,7 @@ func openUnix(ctx context.Context, a Address) (*Socket, error) {
 	return newSocket(l, made)
 }
 
-// clear makes place for a unix socket.
+// clear removes a stale Unix socket at the address.
 func clear(ctx context.Context, a Address) error {
 	info, err := os.Lstat(a.Text)
 	switch {
@@ -178,12 +183,13 @@ func clear(ctx context.Context, a Address) error {
 	case err != nil:
 		return fmt.Errorf("cannot listen on %s: %w", a, err)
 	case info.Mode().Type() != fs.ModeSocket:
-		return fmt.Errorf("cannot listen on %s: there is a file that is no socket, and it is left as it is; move it away, or name another path", a)
+		return fmt.Errorf(
+			"cannot listen on %s: there is a file that is no socket, and it is left as it is; move it away, or name another path", a)
 	}
 	d := net.Dialer{Timeout: time.Second}
 	conn, err := d.DialContext(ctx, "unix", a.Text)
 	if err == nil {
-		_ = conn.Close() // it was only to see whether anybody is there
+		_ = conn.Close() // the connection was only a probe
 		return fmt.Errorf("cannot listen on %s: somebody answers there already (is another station running?)", a)
 	}
 	if !errors.Is(err, syscall.ECONNREFUSED) {
@@ -195,7 +201,7 @@ func clear(ctx context.Context, a Address) error {
 	return nil
 }
 
-// newSocket takes a copy of a listener's descriptor.
+// newSocket returns a Socket with a duplicate of the listener's descriptor.
 func newSocket(l interface {
 	net.Listener
 	File() (*os.File, error)
@@ -209,18 +215,18 @@ func newSocket(l interface {
 	return s, nil
 }
 
-// Close ends the kernel's hold on the socket. A transport that has it goes on with the clients that
-// have connected; no new one does. Only the first call does anything.
+// Close releases the kernel's reference to the socket. A transport that holds the socket keeps serving its connected
+// clients, but no new client can connect. Calls after the first have no effect.
 func (s *Socket) Close() error { return s.close() }
 
 func (s *Socket) shutdown() error {
 	if s.made == nil {
-		_ = quiet(s.File) // where the system does not know that, clients may lose a request
+		_ = quiet(s.File) // if the system does not support this, a client may lose a request
 		return s.File.Close()
 	}
 	err := s.File.Close()
 	now, gone := os.Lstat(s.Addr.String())
-	if gone != nil || !os.SameFile(now, s.made) { // it is another's by now
+	if gone != nil || !os.SameFile(now, s.made) { // the file was removed or replaced
 		return err
 	}
 	return errors.Join(err, os.Remove(s.Addr.String()))

@@ -6,8 +6,8 @@ import (
 	"strconv"
 )
 
-// Reachable gives an address that can be opened: own in place of 0.0.0.0 and [::], which stand for all addresses of this
-// machine. Where the machine has no own address of that kind, only this machine can open it.
+// Reachable returns an address that clients can connect to. It replaces the wildcard addresses 0.0.0.0 and [::] with
+// own, or with localhost if own is empty or the listener does not accept its address family.
 func Reachable(at net.Addr, own string) string {
 	tcp, ok := at.(*net.TCPAddr)
 	if !ok || !tcp.IP.IsUnspecified() {
@@ -19,11 +19,11 @@ func Reachable(at net.Addr, own string) string {
 	return net.JoinHostPort(own, strconv.Itoa(tcp.Port))
 }
 
-// OwnAddress gives the address that this machine has in its network. It is empty if there is none, or if only an operator can
-// know which of several it is.
+// OwnAddress returns this machine's address in its network. It returns "" if there is none, or if there are several and
+// the operator has to choose.
 func OwnAddress(ctx context.Context) string {
 	for _, nobody := range []string{"192.0.2.1:9", "[2001:db8::1]:9"} {
-		// Nothing is sent: the system only chooses a route to an address that nobody has.
+		// Dialing UDP sends nothing. It only makes the system choose a route to an unassigned address.
 		c, err := (&net.Dialer{}).DialContext(ctx, "udp", nobody)
 		if err != nil {
 			continue
@@ -35,13 +35,14 @@ func OwnAddress(ctx context.Context) string {
 		}
 	}
 	all, err := net.InterfaceAddrs()
-	if err != nil { // the systemd unit of DEPLOY.md forbids to list them
+	if err != nil { // the systemd unit in DEPLOY.md forbids listing interfaces
 		return ""
 	}
 	return only(all)
 }
 
-// only gives the one address among some at which other machines may reach this one: of IPv4 if there is any.
+// only returns the single address in all at which other machines can reach this one, preferring IPv4. It returns ""
+// unless there is exactly one.
 func only(all []net.Addr) string {
 	var four, six []string
 	for _, a := range all {
@@ -53,7 +54,7 @@ func only(all []net.Addr) string {
 			ip = a.IP
 		}
 		switch {
-		case !ip.IsGlobalUnicast(): // others would need the name of their own interface too
+		case !ip.IsGlobalUnicast(): // for a link-local address, other machines would also need the name of their own interface
 		case ip.To4() != nil:
 			four = append(four, ip.String())
 		default:

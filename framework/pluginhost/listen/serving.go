@@ -2,14 +2,14 @@ package listen
 
 import "net/netip"
 
-// Serving is what the kernel lets the clients of a transport do.
+// Serving holds the permissions and limits for the clients of a transport.
 type Serving struct {
-	Stations    bool           // its clients are the other stations of the cluster, which have checked what they pass on
-	ObjectsOnly bool           // its clients are visitors: they call public objects, and nothing else exists for them
-	Hosts       []string       // in lower case: the host names under which visitors reach it, beside addresses and localhost
-	Proxies     []netip.Prefix // whose word counts for where a request comes from, beside this machine
-	Rate        int            // requests per second of one client address; 0 for no limit
-	MaxBody     int64          // bytes of a request's body, and of a multipart form all but its files
+	Stations    bool           // the clients are cluster peers, which have already checked the requests that they forward
+	ObjectsOnly bool           // the clients are visitors, who can only call public objects
+	Hosts       []string       // lowercase host names that visitors may use, besides IP addresses and localhost
+	Proxies     []netip.Prefix // proxies that are trusted to report the client's address, besides this machine
+	Rate        int            // requests per second per client address; 0 for no limit
+	MaxBody     int64          // request body limit in bytes; the files of a multipart form do not count
 
 	MaxVisitorBody     int64 // overrides MaxBody for visitors, unless it is 0
 	UploadsPerClient   int   // concurrent uploads of one visitor address; 0 for no limit
