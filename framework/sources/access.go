@@ -27,7 +27,7 @@ func (o *Manager) Admit(ctx context.Context, caller id.Caller, object id.Object,
 	if err != nil {
 		return model.NotPublic(route)
 	}
-	if s.OutOfService() != nil { // its script, which may make it public, cannot be read
+	if s.OutOfService() != nil { // the script cannot be read, so it is unknown whether the object is public
 		return errs.New(errs.Unavailable, "out_of_service", "The object %q is out of service.", object)
 	}
 	return o.admitScript(ctx, s.Script, caller, object, method, route)
@@ -65,7 +65,7 @@ func (o *Manager) admitScript(ctx context.Context, script *Script, caller id.Cal
 func (o *Manager) Readers(ctx context.Context, object id.Object) ([]string, error) {
 	s, err := o.Find(object)
 	if err != nil || !s.Shares {
-		return nil, nil //nolint:nilerr // an object that is not there has none either
+		return nil, nil //nolint:nilerr // a missing object allows no origins
 	}
 	d, err := o.Declared(ctx, s.Script)
 	if err != nil || !d.Access.Some() {
@@ -79,7 +79,7 @@ func (o *Manager) Readers(ctx context.Context, object id.Object) ([]string, erro
 func (o *Manager) ErrorPage(ctx context.Context, caller id.Caller, object id.Object, values []model.Field) ([]byte, error) {
 	s, err := o.Find(object)
 	if err != nil {
-		return nil, nil //nolint:nilerr // an object that is not there has none either
+		return nil, nil //nolint:nilerr // a missing object has no error page
 	}
 	return o.errorPage(ctx, s.Script, caller, values)
 }
@@ -96,7 +96,7 @@ func (o *Manager) errorPage(ctx context.Context, script *Script, caller id.Calle
 // detail. An error raised with fail reaches every caller, without line and traceback.
 func (o *Manager) CallerError(err error, c model.Call) error {
 	e := *errs.From(err)
-	level := slog.LevelDebug // what the caller did, or what the supervisor says once for all calls
+	level := slog.LevelDebug // the caller's fault, or a failure that the supervisor logs once for all calls
 	if kernel.IsUnexpected(&e) {
 		level = slog.LevelWarn
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// An archive of an object that uses modules begins with them, as lib/NAME.lua. What storage exports and
-// imports is the rest: storages know nothing of modules.
+// The archive of an object starts with the modules that it uses, as lib/NAME.lua. Storage knows nothing about modules;
+// it exports and imports only the rest of the archive.
 
 // Limits on concurrent exports and imports. Each may hold an object's state, or its lists of versions and files, in memory.
 const (
@@ -111,7 +111,7 @@ func (o *Manager) openArchive(ctx context.Context, from Exporter, object id.Obje
 		}
 		if err = errors.Join(err, r.Close()); err != nil {
 			return nil, err
-		} // else a version with other modules was saved meanwhile
+		} // otherwise a version with different modules was saved in the meantime: retry
 	}
 }
 
@@ -120,8 +120,8 @@ type exported struct {
 	io.Closer
 }
 
-// exportModules gives the modules that the newest version of an object runs with, as the first files of an archive.
-// One that storage has lost is left out: an import asks for it, unless the station there has it.
+// exportModules returns the modules used by an object's newest version, and their encoding as the leading tar entries
+// of an archive. A module that storage has lost is omitted; the importing station must then have it already.
 func (o *Manager) exportModules(ctx context.Context, object id.Object) ([]storage.Use, []byte, error) {
 	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
 	if err != nil || len(list) == 0 || len(list[0].Uses) == 0 {
@@ -138,7 +138,13 @@ func (o *Manager) exportModules(ctx context.Context, object id.Object) ([]storag
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
-		h := &tar.Header{Name: luahost.ModulePath(name), Mode: 0o600, Size: int64(len(texts[name])), ModTime: time.Unix(0, 0), Format: tar.FormatPAX}
+		h := &tar.Header{
+			Name:    luahost.ModulePath(name),
+			Mode:    0o600,
+			Size:    int64(len(texts[name])),
+			ModTime: time.Unix(0, 0),
+			Format:  tar.FormatPAX,
+		}
 		if err := w.WriteHeader(h); err != nil {
 			return nil, nil, err
 		}
@@ -150,24 +156,24 @@ func (o *Manager) exportModules(ctx context.Context, object id.Object) ([]storag
 	return head.Uses, b.Bytes(), err
 }
 
-// archivedModule is a module of an archive.
+// archivedModule is a module read from an archive.
 type archivedModule struct {
 	location
 	text []byte
 }
 
-// readModules takes the modules off the front of an archive, and gives the rest of it.
+// readModules reads the leading modules of an archive and returns a reader for the rest.
 func readModules(r io.Reader) (modules []archivedModule, rest io.Reader, err error) {
-	const block = 512 // bytes, of which a tar file consists
+	const block = 512 // tar block size in bytes
 	var taken bytes.Buffer
 	files := tar.NewReader(io.TeeReader(r, &taken))
 	for {
-		fill := -taken.Len() & (block - 1) // zeros behind the last module, which are read with the next header
+		fill := -taken.Len() & (block - 1) // padding after the previous module, which Next reads with the header
 		taken.Reset()
 		h, err := files.Next()
 		taken.Next(fill)
-		if err != nil || !strings.HasPrefix(h.Name, "lib/") { // whoever reads the rest says what is wrong with it
-			return modules, io.MultiReader(&taken, r), nil //nolint:nilerr // as said above
+		if err != nil || !strings.HasPrefix(h.Name, "lib/") { // the reader of the rest reports a malformed archive
+			return modules, io.MultiReader(&taken, r), nil //nolint:nilerr // see above
 		}
 		m, err := readModule(h, files)
 		switch {
@@ -197,8 +203,9 @@ func readModule(h *tar.Header, r io.Reader) (m archivedModule, err error) {
 	return m, err
 }
 
-// link gives a script the modules of this station, and of the archive those that the station lacks. It notes which of
-// these the script needs, and which others are not the same here. Errors: errs.Source.
+// link links a script with the station's modules, plus the archive's modules that the station lacks. It records which
+// of the latter the script needs, and which modules differ between station and archive. It returns errs.Source if the
+// script or a module does not load.
 func (e *validator) link(script *Script) error {
 	script.modules = maps.Clone(script.modules)
 	var lacking []archivedModule
@@ -225,7 +232,8 @@ func (e *validator) link(script *Script) error {
 	err := script.loads()
 	if len(different) > 0 && errs.Is(err, errs.Source) {
 		failed := *errs.From(err)
-		failed.Message = failed.Text() + " (modules of this station that differ from those of the archive: " + strings.Join(different, ", ") + ")"
+		failed.Message = failed.Text() +
+			" (modules of this station that differ from those of the archive: " + strings.Join(different, ", ") + ")"
 		return &failed
 	}
 	e.linked = script.modules
@@ -234,7 +242,7 @@ func (e *validator) link(script *Script) error {
 	return err
 }
 
-// addModules saves the modules that an import brings, all before anybody else changes a source.
+// addModules saves the modules that an import needs, while blocking all other source changes.
 func (o *Manager) addModules(ctx context.Context, e *validator) error {
 	if len(e.lacking) == 0 {
 		return nil
@@ -242,26 +250,27 @@ func (o *Manager) addModules(ctx context.Context, e *validator) error {
 	o.linking.Lock()
 	defer o.linking.Unlock()
 	for _, m := range e.lacking {
-		if _, err := o.Lookup(m.object); err == nil { // somebody has just saved one
+		if _, err := o.Lookup(m.object); err == nil { // saved concurrently
 			continue
 		}
 		e.added = append(e.added, m)
 		info, err := o.newest(ctx, m.object)
 		if err == nil {
 			p := o.script(m.path, luahost.Naming(m.module))
-			p.modules = e.linked // others of the archive, which may not be saved yet
+			p.modules = e.linked // includes the archive's other modules, which may not be saved yet
 			v := storage.Version{Author: "station", Message: "Imported with " + string(e.object), Hash: storage.Hash(m.text), Text: m.text}
 			_, err = o.install(ctx, m.location, m.edit(info.Head, v), p, false)
 		}
 		if err != nil {
-			return errs.Wrap(errs.Unavailable, "publish.Import", err, "Nothing was imported, since the module %s could not be saved: %s", m.path, errs.From(err).Text())
+			return errs.Wrap(errs.Unavailable, "publish.Import", err,
+				"Nothing was imported, since the module %s could not be saved: %s", m.path, errs.From(err).Text())
 		}
 	}
-	o.Folder.Again(e.lacking[0].path, 0) // then scripts that were refused hear of them
+	o.Folder.Again(e.lacking[0].path, 0) // triggers relink, which retries refused scripts
 	return nil
 }
 
-// removeModules removes what addModules has saved for an import that failed then.
+// removeModules undoes addModules after a failed import.
 func (o *Manager) removeModules(ctx context.Context, added []archivedModule) {
 	for _, m := range added {
 		if _, err := o.Lookup(m.object); err != nil {

@@ -15,20 +15,20 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// History gives source versions between two numbers that other stations have, see framework/cluster.Service.
+// History fetches from other stations the versions numbered between after and before. See cluster.Service.
 type History func(ctx context.Context, object id.Object, after, before uint64) ([]storage.Version, error)
 
 const (
-	// missedTime is how long a station waits for versions that nobody has yet: the station on which one
-	// was saved may still be storing it.
+	// missedTime is how long to wait for versions that no station has yet. The station that saved one may still be
+	// storing it.
 	missedTime  = time.Second
-	aloneTime   = 5 * time.Second      // the same if no other station answers, as when all of them start
-	followPause = 5 * time.Millisecond // between two looks at whether an object is in line
-	manyBytes   = 1 << 20              // of texts that are sent at once, about
+	aloneTime   = 5 * time.Second      // replaces missedTime if no peer responds, as when all stations start
+	followPause = 5 * time.Millisecond // polling interval while waiting for an object to catch up
+	manyBytes   = 1 << 20              // approximate size limit of the texts in one History response
 )
 
-// catchUp brings an object to where a new source of it begins, if this station has missed what came
-// before: it ends the lives of which the registry says that they are over, and stores the versions between.
+// catchUp prepares an object for the source s if this station has missed earlier changes. It deletes the incarnations
+// that the registry has ended, and stores the versions in between.
 func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 	if o.Registry == nil {
 		return nil
@@ -48,7 +48,7 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 		missed, err := o.History(ctx, s.Object, head, newest)
 		late := time.Since(began) > missedTime && err == nil || time.Since(began) > aloneTime
 		for _, v := range missed {
-			if v.Number != head+1 && head > 0 && !late { // those before the present life are gone
+			if v.Number != head+1 && head > 0 && !late { // versions of earlier incarnations no longer exist
 				break
 			}
 			if err := o.Kernel.Publish(ctx, kernel.Publication{Object: s.Object, Version: v}); err != nil {
@@ -60,9 +60,10 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 		if err != nil {
 			pause = missedTime / 10
 		}
-		if late && len(missed) == 0 { // without them it goes on: the newest one counts
+		if late && len(missed) == 0 { // continue without them: only the newest version is required
 			if err != nil {
-				o.Log.Warn("older versions of an object are missing on this station", "object", s.Object, "after", head, "before", newest, "error", err)
+				o.Log.Warn("older versions of an object are missing on this station",
+					"object", s.Object, "after", head, "before", newest, "error", err)
 			}
 			return nil
 		}
@@ -73,7 +74,7 @@ func (o *Manager) catchUp(ctx context.Context, s registry.Source) error {
 	return nil
 }
 
-// VersionsBetween answers the History of another station.
+// VersionsBetween serves the History request of another station.
 func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, before uint64) (all []storage.Version, err error) {
 	var numbers []uint64
 	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
@@ -93,7 +94,8 @@ func (o *Manager) VersionsBetween(ctx context.Context, object id.Object, after, 
 	return all, nil
 }
 
-// AwaitVersion waits until this station runs a version of an object, or a later one; 0 if the object is deleted.
+// AwaitVersion waits until this station runs the given version of an object or a later one. If version is 0, it waits
+// until the object is deleted.
 func (o *Manager) AwaitVersion(ctx context.Context, object id.Object, version uint64) {
 	for {
 		s, err := o.Lookup(object)
@@ -103,25 +105,28 @@ func (o *Manager) AwaitVersion(ctx context.Context, object id.Object, version ui
 	}
 }
 
-// follow brings objects in line with the registry as that changes, until ctx ends.
+// follow applies registry changes to the local objects until ctx is done.
 func (o *Manager) follow(ctx context.Context) {
-	open := map[id.Object]registry.Source{} // that are not in line yet
+	open := map[id.Object]registry.Source{} // changes that have not been applied yet
 	for ctx.Err() == nil {
 		wait, stop := ctx, func() {}
 		if len(open) > 0 {
 			wait, stop = context.WithTimeout(ctx, retryPause)
 		}
-		changed, _ := o.Registry.Changed(wait) // the error is that of wait
+		changed, _ := o.Registry.Changed(wait) // fails only when wait is done
 		stop()
 		for _, s := range changed {
 			open[s.Object] = s
 		}
 		var mu sync.Mutex
-		for _, modules := range []bool{true, false} { // no object is live without them
-			some := slices.DeleteFunc(slices.Collect(maps.Values(open)), func(s registry.Source) bool { return isModule(s.Object) != modules })
-			_ = forEachParallel(ctx, some, func(ctx context.Context, s registry.Source) error { // the error is that of ctx
+		for _, modules := range []bool{true, false} { // modules first, because objects depend on them
+			some := slices.DeleteFunc(slices.Collect(maps.Values(open)), func(s registry.Source) bool {
+				return isModule(s.Object) != modules
+			})
+			_ = forEachParallel(ctx, some, func(ctx context.Context, s registry.Source) error { // fails only when ctx is done
 				if err := o.followOne(ctx, s); err != nil {
-					o.Log.Warn("the newest source of an object is not live here yet", "object", s.Object, "version", s.Version.Number, "error", err)
+					o.Log.Warn("the newest source of an object is not live here yet",
+						"object", s.Object, "version", s.Version.Number, "error", err)
 					return nil
 				}
 				mu.Lock()
@@ -133,7 +138,7 @@ func (o *Manager) follow(ctx context.Context) {
 	}
 }
 
-// followOne brings one object or module in line with its newest source.
+// followOne applies the newest source from the registry to one object or module.
 func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 	at := locationOf(s.Object, s.Path)
 	if served, err := o.Lookup(s.Object); err == nil {
@@ -146,8 +151,9 @@ func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 	if err := o.checkNotImporting(s.Object); err != nil {
 		return err
 	}
-	if now, _ := o.Registry.Source(s.Object); now.Incarnation != s.Incarnation || now.Version.Number != s.Version.Number || now.Removed != s.Removed {
-		return nil // a newer one is on its way
+	if now, _ := o.Registry.Source(s.Object); now.Incarnation != s.Incarnation ||
+		now.Version.Number != s.Version.Number || now.Removed != s.Removed {
+		return nil // superseded by a newer change
 	}
 	info, err := o.Kernel.Info(ctx, s.Object)
 	switch {
@@ -163,11 +169,12 @@ func (o *Manager) followOne(ctx context.Context, s registry.Source) error {
 	case s.Deleted, info.Head > s.Version.Number: // this station has just published a newer one
 		return nil
 	}
-	sameText := info.Working > 0 && info.Working == info.Head && info.Hash == s.Version.Hash && o.Folder.Has(at.path) // only its modules have changed
+	// If the file already holds this text, only the modules have changed.
+	sameText := info.Working > 0 && info.Working == info.Head && info.Hash == s.Version.Hash && o.Folder.Has(at.path)
 	return o.applySource(ctx, at, s, nil, sameText)
 }
 
-// followRemoval takes an object or module out of service whose script somebody has removed.
+// followRemoval takes an object or module out of service after its script was removed on another station.
 func (o *Manager) followRemoval(ctx context.Context, at location, s registry.Source) error {
 	if err := o.catchUp(ctx, s); err != nil {
 		return err
@@ -182,8 +189,8 @@ func (o *Manager) followRemoval(ctx context.Context, at location, s registry.Sou
 	return nil
 }
 
-// removeStored removes the file of an object that somebody has removed or deleted on another station. A text that is no
-// version of it stays: it is an edit that only this file has.
+// removeStored removes the file of an object that was removed or deleted on another station. A file that matches no
+// stored version is kept, because it is the only copy of that edit.
 func (o *Manager) removeStored(ctx context.Context, at location) error {
 	file, unread := o.Folder.Read(at.path)
 	if unread == nil {
@@ -199,20 +206,20 @@ func (o *Manager) removeStored(ctx context.Context, at location) error {
 	return o.removeFile(at.path, file, unread)
 }
 
-// adoptAll tells the registry of the sources that this station had before it was in a cluster, and of those that the
-// registry has forgotten.
+// adoptAll registers the sources that this station had before it joined the cluster, and those that the registry has
+// lost.
 func (o *Manager) adoptAll(ctx context.Context) {
 	all := o.Logged()
 	modules := slices.DeleteFunc(slices.Clone(all), func(object id.Object) bool { return !isModule(object) })
 	objects := slices.DeleteFunc(all, isModule)
-	for _, object := range append(modules, objects...) { // no object is live without its modules
+	for _, object := range append(modules, objects...) { // modules first, because objects depend on them
 		for s, err := o.Lookup(object); err == nil && s.Version > 0; s, err = o.Lookup(object) {
 			head, known := o.Registry.Source(object)
 			if known && s.Version <= head.Version.Number {
 				break
 			}
 			err := o.registerObject(ctx, locationOf(object, s.Path))
-			if err == nil && head.Deleted { // it was imported after that, and is known now; or it is about to be deleted here
+			if err == nil && head.Deleted { // either imported after the deletion and now registered, or about to be deleted here
 				break
 			}
 			if err != nil && ctx.Err() == nil {
@@ -225,7 +232,7 @@ func (o *Manager) adoptAll(ctx context.Context) {
 	}
 }
 
-// registerObject tells the cluster of an object that this station has, and that so has its home here.
+// registerObject registers a local object with the cluster, which makes this station its home.
 func (o *Manager) registerObject(ctx context.Context, at location) error {
 	if o.Registry == nil {
 		return nil
@@ -238,5 +245,10 @@ func (o *Manager) registerObject(ctx context.Context, at location) error {
 	if err != nil {
 		return err
 	}
-	return o.Registry.Adopt(ctx, registry.Source{Object: at.object, Path: at.path, Incarnation: lineage.IncarnationOf(info.Incarnation), Version: registry.Version(v)})
+	return o.Registry.Adopt(ctx, registry.Source{
+		Object:      at.object,
+		Path:        at.path,
+		Incarnation: lineage.IncarnationOf(info.Incarnation),
+		Version:     registry.Version(v),
+	})
 }

@@ -73,13 +73,14 @@ func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch stri
 }
 
 func otherVersion(object id.Object, info storage.ObjectInfo) error {
-	return errs.New(errs.Precondition, "", "The newest version of %q is %d, and not the one that was to be deleted: look at it first.", object, info.Head)
+	return errs.New(errs.Precondition, "",
+		"The newest version of %q is %d, and not the one that was to be deleted: look at it first.", object, info.Head)
 }
 
-// deleteModule removes a module and its file. Its versions stay: objects run with them.
+// deleteModule removes a module and its file. Its versions are kept, because objects still use them.
 func (o *Manager) deleteModule(ctx context.Context, at location, ifMatch string) error {
 	defer o.lock(at)()
-	defer o.Folder.Again(at.path, 0) // then objects hear of it
+	defer o.Folder.Again(at.path, 0) // triggers relink
 	info, err := o.Kernel.Info(ctx, at.object)
 	if err == nil && ifMatch != "" && ifMatch != info.Hash {
 		err = otherVersion(at.object, info)
@@ -97,7 +98,7 @@ func (o *Manager) deleteModule(ctx context.Context, at location, ifMatch string)
 	return err
 }
 
-// withdraw has the other stations of a cluster take an object or module out of service. All that is stored of it stays.
+// withdraw tells the other stations of a cluster to take an object or module out of service. Its stored data is kept.
 func (o *Manager) withdraw(ctx context.Context, at location, info storage.ObjectInfo) error {
 	if o.Registry == nil || info.Hash == "" {
 		return nil
@@ -109,21 +110,23 @@ func (o *Manager) withdraw(ctx context.Context, at location, info storage.Object
 	return o.Registry.Remove(ctx, at.object, head)
 }
 
-// markDeleting makes a version of an object that its file does not hold. If the station is killed before the deletion is
-// stored, or storage refuses that, the file is behind and comes back. In a cluster all missing files do.
+// markDeleting stores one more version without marking it as the working version. If the station crashes before the
+// deletion is stored, or storage refuses it, the file then counts as outdated and is restored. A cluster member
+// restores all missing files anyway.
 func (o *Manager) markDeleting(ctx context.Context, at location, info storage.ObjectInfo) error {
 	s, _ := o.Lookup(at.object) // storage may be down
 	if info.Hash == "" || info.Working != info.Head || s.Version != info.Head || s.Hash != info.Hash {
-		return nil // a version that does not serve brings no file back
+		return nil // the file is restored only for a version that is in service
 	}
 	e := at.edit(info.Head, storage.Version{Hash: info.Hash, Text: s.Text, Uses: s.uses})
 	e.Version.Number, e.Version.Author, e.Version.Message = info.Head+1, "station", "Before the deletion"
 	return o.Kernel.Publish(ctx, kernel.Publication{Object: at.object, Version: e.Version})
 }
 
-// storeDeletion ends the life of an object on this station, whose file is removed.
+// storeDeletion ends the object's incarnation on this station. The caller has already removed the file.
 func (o *Manager) storeDeletion(ctx context.Context, at location) error {
-	// The file comes back if the object stays, a text may have been saved meanwhile, or another script wait for the id.
+	// Check the path again: the file must be restored if the deletion fails, it may have been saved again in the
+	// meantime, or another script may be waiting for the ID.
 	defer o.Folder.Again(at.path, 0)
 	if err := o.Kernel.Delete(ctx, at.object); err != nil {
 		return err
@@ -135,8 +138,8 @@ func (o *Manager) storeDeletion(ctx context.Context, at location) error {
 	return nil
 }
 
-// removeSeen removes the file of an object that is deleted here. A text that this station has not looked at yet stays: it
-// was saved meanwhile. info is how the object was before the deletion.
+// removeSeen removes the file of an object that is being deleted on this station. It keeps a file whose content the
+// station has not seen yet, because that was saved concurrently. info describes the object before the deletion.
 func (o *Manager) removeSeen(ctx context.Context, at location, info storage.ObjectInfo) error {
 	held, err := o.workingHash(ctx, info)
 	if err != nil {
@@ -152,7 +155,7 @@ func (o *Manager) removeSeen(ctx context.Context, at location, info storage.Obje
 	return o.removeFile(at.path, file, unread)
 }
 
-// removeFile removes a file that holds what was read of it. err is why it could not be read.
+// removeFile removes a file if it is unchanged since it was read. file and err are the results of that read.
 func (o *Manager) removeFile(path string, file scriptdir.Script, err error) error {
 	if err == nil {
 		err = o.Folder.Remove(path, file.Text)

@@ -10,9 +10,9 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Draft gives what an object would run if a publication were saved now: with the modules in service, and with the texts that
-// the newest version has unless others are sent. The version is the next one. Nothing is saved, served or watched. Errors are
-// those of Publish, errs.Source if the text would not be saved.
+// Draft returns what the object would run if p were saved now: the next version, with the current modules, and with the
+// newest version's embedded files unless p replaces them. Nothing is saved, served or watched. Errors are those of
+// Publish, including errs.Source if the script would be refused.
 func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 	at, err := o.locate(ctx, p)
 	if err != nil {
@@ -25,7 +25,7 @@ func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 	if err != nil {
 		return Served{}, err
 	}
-	s, _ := o.Lookup(p.Object) // the zero value for one that does not exist yet
+	s, _ := o.Lookup(p.Object) // zero for a new object
 	draft := at.served(s.Version+1, storage.Hash(source), source)
 	draft.Script = o.drafted(at.path, source)
 	names, err := draft.Script.check()
@@ -40,8 +40,8 @@ func (o *Manager) Draft(ctx context.Context, p Publication) (Served, error) {
 	return draft, nil
 }
 
-// drafted is script for a text that may embed texts from lib/ that no object has embedded so far: a save would put them into
-// service.
+// drafted is like script, but also provides the embedded files from lib/ that are not in service yet. A real save would
+// put them into service.
 func (o *Manager) drafted(path string, source []byte) *Script {
 	o.linking.RLock()
 	s := o.script(path, source)
@@ -53,7 +53,7 @@ func (o *Manager) drafted(path string, source []byte) *Script {
 		switch {
 		case err != nil:
 			module.Err = errs.New(errs.Source, "", "%s cannot be read: %v", path, err)
-		case len(text.Text) == 0: // it is being written
+		case len(text.Text) == 0: // the file is being written
 			continue
 		}
 		s.modules = maps.Clone(s.modules)

@@ -53,7 +53,7 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, er
 		}
 		run.Call.RequestID = t.Call.RequestID
 	}
-	runs, _ := o.Lookup(t.Call.Object) // the zero value for one that does not exist yet
+	runs, _ := o.Lookup(t.Call.Object) // zero for a new object
 	if t.Draft != nil {
 		var err error
 		if runs, err = o.loadDraft(ctx, *t.Draft); err != nil {
@@ -70,7 +70,7 @@ func (o *Manager) DryRun(ctx context.Context, t DryRun) (*model.DryRunResult, er
 	}
 	c := tried.Call
 	if t.Job != "" {
-		if c.Job == nil { // there is none to run
+		if c.Job == nil { // there is no job to run
 			return nil, tried.Err
 		}
 		c.Caller = id.Caller{Roles: []string{id.RoleOperator}} // only operators can try jobs

@@ -46,7 +46,7 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 	e := &validator{o: o, object: object, boot: boot.Number, after: after}
 	done, err := o.importReserved(ctx, to, object, r, e)
 	if err != nil {
-		if !errs.Is(err, errs.Unknown) { // else the object may be there, and needs them
+		if !errs.Is(err, errs.Unknown) { // after errs.Unknown the object may exist and need its modules
 			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 			defer cancel()
 			o.removeModules(ctx, e.added)
@@ -58,10 +58,10 @@ func (o *Manager) Import(ctx context.Context, to Importer, object id.Object, r i
 	return done, nil
 }
 
-// importReserved is Import for an object that is reserved, and ends that.
+// importReserved imports a reserved object and releases the reservation.
 func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Object, r io.Reader, e *validator) (Imported, error) {
 	sent, err := streamArchive(ctx, to, object, r, e)
-	// What was sent whole may be stored, and is then in service, whether or not the client is still there.
+	// A complete archive may have been stored, and must then be put into service even if the client has disconnected.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), patience)
 	defer cancel()
 	defer o.lock(location{object: object})()
@@ -69,7 +69,7 @@ func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Obj
 	delete(o.importing, object)
 	o.mu.Unlock()
 	if err != nil && (!sent || !transient(err)) {
-		if e := errs.From(err); e.Kind == errs.Corrupt || e.Kind == errs.Invalid { // the client's to mend, and no damage here
+		if e := errs.From(err); e.Kind == errs.Corrupt || e.Kind == errs.Invalid { // the client's archive is at fault, not local storage
 			err = &errs.Error{Kind: errs.Invalid, Code: "bad_archive", Message: e.Text(), Op: "publish.Import", Err: errors.Unwrap(e)}
 		}
 		return Imported{}, err
@@ -77,7 +77,7 @@ func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Obj
 	return o.adopt(ctx, object, e, err)
 }
 
-// checkNotImporting says that an object is being imported, so that nobody else may make it.
+// checkNotImporting returns errs.Conflict if an import has reserved the object.
 func (o *Manager) checkNotImporting(object id.Object) error {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -87,12 +87,12 @@ func (o *Manager) checkNotImporting(object id.Object) error {
 	return nil
 }
 
-// reserve keeps everybody else from making an object that does not exist. It says from where the import goes on if there was one of
-// that id.
+// reserve reserves the ID of an object that does not exist, so that nothing else can create it. If the ID was used
+// before, after is the position from which the imported object continues.
 func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.After, err error) {
 	var known registry.Source
 	if o.Registry != nil {
-		if known, _ = o.Registry.Source(object); known.Deleted { // this station may not have done that yet
+		if known, _ = o.Registry.Source(object); known.Deleted { // this station may not have applied the deletion yet
 			if err := o.followOne(ctx, known); err != nil {
 				return after, err
 			}
@@ -118,7 +118,8 @@ func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.
 		exists = "The object %[1]q still has its data, although its script was removed."
 	}
 	if exists != "" {
-		return after, errs.New(errs.Conflict, "object_exists", exists+" Delete it first (station rm %[1]s), or import under another id.", object)
+		return after, errs.New(errs.Conflict, "object_exists",
+			exists+" Delete it first (station rm %[1]s), or import under another id.", object)
 	}
 	switch {
 	case known.Deleted:
@@ -134,9 +135,9 @@ func (o *Manager) reserve(ctx context.Context, object id.Object) (after archive.
 	return after, nil
 }
 
-// streamArchive examines an archive and hands it to storage as it comes. The end of it is passed on once all of it
-// has been found good: storage makes an object only of what it read to the end. sent says that it was
-// passed on whole; an error leaves nothing if it was not.
+// streamArchive validates an archive while streaming it to storage. Storage creates the object only once it has read to
+// the end, so the end is withheld until the whole archive is valid. sent reports whether storage received all of it; if
+// not, nothing was stored.
 func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Reader, e *validator) (sent bool, err error) {
 	storing, stop := context.WithCancel(context.WithoutCancel(ctx))
 	defer stop()
@@ -151,7 +152,7 @@ func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Read
 	stored := make(chan error, 1)
 	go func() {
 		_, err := to.Import(storing, object, io.MultiReader(&before, pr))
-		_ = pr.CloseWithError(err) // nobody writes to who does not read
+		_ = pr.CloseWithError(err) // unblocks the writer
 		stored <- err
 	}()
 	from := &source{r: r}
@@ -180,10 +181,10 @@ func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Read
 		return false, err
 	}
 	_ = pw.Close()
-	return true, <-stored // its answer or its death decide, however long a large log takes to be synced
+	return true, <-stored // no timeout: syncing a large log can take long, and storage either responds or dies
 }
 
-// source remembers why r could not be read: where that is wrapped it says that the archive was cut.
+// source records the read error of r, which the archive reader would otherwise report as a truncated archive.
 type source struct {
 	r   io.Reader
 	err error
@@ -197,14 +198,15 @@ func (s *source) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// adopt puts an object that was imported into service, and writes its file. open is why it is not known
-// whether storage has it, and nil if it has. The caller has the lock.
+// adopt puts an imported object into service and writes its file. open is nil if storage has confirmed the import;
+// otherwise it is the error that left the outcome unknown. The caller holds the object's lock.
 func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, open error) (done Imported, err error) {
 	at := location{object: object, path: string(object) + ".lua"}
 	var info storage.ObjectInfo
 	err = Retry(ctx, func() (err error) { info, err = o.Kernel.Imported(ctx, object); return err })
 	if err == nil && info.Hash == "" {
-		return done, errs.Wrap(errs.Unavailable, "publish.Import", open, "Storage failed before the object %q was imported, and nothing of it was; try again.", object)
+		return done, errs.Wrap(errs.Unavailable, "publish.Import", open,
+			"Storage failed before the object %q was imported, and nothing of it was; try again.", object)
 	}
 	if err == nil {
 		err = Retry(ctx, func() (err error) {
@@ -217,8 +219,8 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, ope
 			if err := o.syncFile(ctx, at); err != nil {
 				return err
 			}
-			if s, missing := o.Find(object); missing == nil { // else that is told below
-				if err := o.relinkOne(ctx, s); err != nil { // the modules are those of this station
+			if s, missing := o.Find(object); missing == nil { // a missing object is reported below
+				if err := o.relinkOne(ctx, s); err != nil { // switch to this station's module versions
 					return err
 				}
 				done.Jobs, done.Schedules, err = scheduler.Queue{Kernel: o.Kernel}.PausedJobs(ctx, object)
@@ -228,11 +230,13 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, ope
 	}
 	if err != nil {
 		o.Folder.Again(at.path, retryPause)
-		return done, errs.Wrap(errs.Unknown, "publish.Import", errors.Join(err, open), "Storage does not say whether the object %q was imported; look for it once storage answers.", object)
+		return done, errs.Wrap(errs.Unknown, "publish.Import", errors.Join(err, open),
+			"Storage does not say whether the object %q was imported; look for it once storage answers.", object)
 	}
 	s, err := o.Find(object)
 	if err != nil {
-		return done, errs.Wrap(errs.Unknown, "publish.Import", err, "The object %q was imported, but a module that it needs has changed meanwhile, so it is out of service: put a source.", object)
+		return done, errs.Wrap(errs.Unknown, "publish.Import", err,
+			"The object %q was imported, but a module that it needs has changed meanwhile, so it is out of service: put a source.", object)
 	}
 	o.Log.Info("object was imported", "object", object, "from", e.header.Object, "path", at.path, "version", s.Version)
 	done.Published = Published{Version: s.Version, Hash: s.Hash, Minted: s.Version != info.Head}

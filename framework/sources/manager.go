@@ -26,29 +26,29 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Options are what the objects of a station need. Those of a cluster may be nil.
+// Options holds the dependencies of a Manager. The cluster fields may be nil.
 type Options struct {
 	Kernel   *kernel.Dispatcher
 	Store    Store
 	Log      *slog.Logger
 	Limits   luahost.Limits
 	Settings luahost.Settings
-	Folder   *scriptdir.Folder // of the scripts
+	Folder   *scriptdir.Folder // the scripts folder
 
 	// RecordedCall returns a failed call for a dry run to replay.
 	RecordedCall func(object id.Object, requestID string) (model.Call, model.Memo, error)
 
-	Registry *registry.Registry // of the cluster
-	Founder  bool               // this station has founded it
-	History  History            // of objects, as other stations have it
+	Registry *registry.Registry // the cluster's source registry
+	Founder  bool               // this station founded the cluster
+	History  History            // fetches versions from other stations
 	// AwaitPeers waits briefly until all stations run a version of an object. Version 0 means that the object is deleted.
 	AwaitPeers func(ctx context.Context, object id.Object, version uint64)
 
-	// Changes, if not nil, is told when an object is saved or deleted.
+	// Changes, if not nil, is notified when an object is saved or deleted.
 	Changes *changefeed.Feed
 }
 
-// Store is what is read of storage.
+// Store is the read-only part of storage that the Manager uses.
 type Store interface {
 	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
 	Version(ctx context.Context, object id.Object, number uint64) (storage.Version, error)
@@ -60,11 +60,11 @@ type Store interface {
 // Manager tracks the objects in service and the modules. It is safe for concurrent use.
 type Manager struct {
 	Options
-	heads    map[id.Object]storage.ObjectInfo // of all objects, while the station starts
-	patient  time.Time                        // until then the start tries again at once what storage fails for
-	watching bool                             // the station has started
-	began    time.Time                        // when it had
-	joined   bool                             // it had no objects then, and those of a cluster come
+	heads    map[id.Object]storage.ObjectInfo // storage info of all objects; set only during startup
+	patient  time.Time                        // until this time, startup retries storage failures in place
+	watching bool                             // startup has finished
+	began    time.Time                        // when startup finished
+	joined   bool                             // the station started in a cluster with no objects of its own
 
 	linking sync.RWMutex // held for writing while a module changes; taken before locks
 	locks   locks        // held while the source of an object changes
@@ -74,10 +74,10 @@ type Manager struct {
 	exports, imports, testRuns, dryRuns chan struct{} // semaphores
 
 	mu           sync.RWMutex
-	all          btree.Map[id.Object, Served] // modules too
+	all          btree.Map[id.Object, Served] // objects and modules
 	sourceErrors map[id.Object]SourceError
-	unsure       map[id.Object]string // hashes of texts that the station has written into files, and that may not be stored
-	importing    map[id.Object]bool   // objects that are being made of archives
+	unsure       map[id.Object]string // hashes of sources written to files whose commit outcome is unknown
+	importing    map[id.Object]bool   // objects reserved by an import
 }
 
 // New returns a Manager without objects. Call Open to load them.
@@ -103,24 +103,24 @@ func New(o Options) *Manager {
 type Served struct {
 	model.Source
 	Script  *Script // nil for a module
-	Shares  bool    // its script may set object.cors
+	Shares  bool    // the script may set object.cors
 	uses    []storage.Use
-	hasFile bool // its file has been there since the station started
+	hasFile bool // the file has been seen since the station started
 }
 
-// location is where the script of an object or module lies.
+// location identifies the script file of an object or module.
 type location struct {
 	object id.Object
-	module string // its name; empty for an object
-	path   string // below the scripts folder
+	module string // module name; empty for an object
+	path   string // relative to the scripts folder
 }
 
 func locationOf(object id.Object, path string) location {
-	_, module, _ := scriptdir.Name(path) // the path is one that has passed
+	_, module, _ := scriptdir.Name(path) // the path has already been validated
 	return location{object, module, path}
 }
 
-// served is what a script is listed as that runs a version.
+// served returns the list entry for a version of the script.
 func (at location) served(version uint64, hash string, text []byte) Served {
 	return Served{Source: model.Source{Object: at.object, Path: at.path, Version: version, Hash: hash, Text: text}}
 }
@@ -131,7 +131,7 @@ func (o *Manager) serve(at location, version uint64, hash string, uses []storage
 	o.list(at, version, hash, uses, p)
 }
 
-// list lists what was put into service.
+// list records a version that was put into service.
 func (o *Manager) list(at location, version uint64, hash string, uses []storage.Use, p *Script) {
 	s := at.served(version, hash, p.text)
 	s.uses, s.Script = uses, p
@@ -147,7 +147,8 @@ func (o *Manager) list(at location, version uint64, hash string, uses []storage.
 	o.Changes.Touch(at.object)
 }
 
-// mentions reports whether a script has a word, itself or in a module. If not, it need not be loaded to know what it says of that.
+// mentions reports whether a word occurs in a script or in one of its modules. If it does not, the script cannot
+// declare that field and need not be loaded to check.
 func (o *Manager) mentions(s Served, word string) bool {
 	return bytes.Contains(s.Text, []byte(word)) || slices.ContainsFunc(s.uses, func(u storage.Use) bool {
 		module, err := o.Lookup(u.Module)
@@ -155,7 +156,7 @@ func (o *Manager) mentions(s Served, word string) bool {
 	})
 }
 
-// sawFile notes that the file of an object or module is there: only then can somebody remove it.
+// sawFile records that the file of an object or module exists. Only a file that was seen can later count as removed.
 func (o *Manager) sawFile(object id.Object) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -165,7 +166,7 @@ func (o *Manager) sawFile(object id.Object) {
 	}
 }
 
-// drop takes an object or module out of the list, and tells those who follow changes.
+// drop removes an object or module from the list and notifies the change feed.
 func (o *Manager) drop(object id.Object) {
 	o.mu.Lock()
 	o.all.Delete(object)
@@ -174,7 +175,8 @@ func (o *Manager) drop(object id.Object) {
 	o.Changes.Touch(object)
 }
 
-// Lookup gives an object in service, or a module. Errors: errs.NotFound, and errs.Invalid for what is no id.
+// Lookup returns an object in service, or a module. It returns errs.NotFound if there is none, and errs.Invalid for a
+// malformed ID.
 func (o *Manager) Lookup(object id.Object) (Served, error) {
 	o.mu.RLock()
 	s, ok := o.all.Get(object)
@@ -188,7 +190,7 @@ func (o *Manager) Lookup(object id.Object) (Served, error) {
 	return s, errs.New(errs.NotFound, "", "There is no object %q on this station.", object)
 }
 
-// Find gives an object in service. Errors: those of Lookup.
+// Find is like Lookup, but returns errs.NotFound for a module.
 func (o *Manager) Find(object id.Object) (Served, error) {
 	s, err := o.Lookup(object)
 	if err == nil && s.Script == nil {
@@ -210,7 +212,7 @@ func (o *Manager) Logged() []id.Object {
 	return o.all.Keys()
 }
 
-// Count is how many objects are in service.
+// Count returns the number of objects in service.
 func (o *Manager) Count() (n int) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -223,7 +225,7 @@ func (o *Manager) Count() (n int) {
 	return n
 }
 
-// PathOf gives the path of an object's script, empty if none is in service.
+// PathOf returns the path of an object's script, or an empty string if the object is not in service.
 func (o *Manager) PathOf(object id.Object) string {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -231,7 +233,7 @@ func (o *Manager) PathOf(object id.Object) string {
 	return s.Path
 }
 
-// Page gives a part of the list of objects, in the order of ids, and says whether others follow. A limit of 0 means all.
+// Page returns a page of objects in ID order, and reports whether more follow. A limit of 0 means no limit.
 func (o *Manager) Page(q storage.ObjectsQuery) (page []model.Source, more bool) {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
@@ -251,8 +253,8 @@ func (o *Manager) Page(q storage.ObjectsQuery) (page []model.Source, more bool) 
 	return page, more
 }
 
-// lock keeps everybody else from changing the source of an object, until the function that it gives is called. Whoever
-// changes a module keeps everybody from changing any source, since it may make versions of all objects.
+// lock serializes changes to the source of an object. Locking a module locks all sources, because a module change may
+// create a new version of any object.
 func (o *Manager) lock(at location) (unlock func()) {
 	if at.module != "" {
 		o.linking.Lock()
@@ -267,7 +269,7 @@ func (o *Manager) lock(at location) (unlock func()) {
 	}
 }
 
-// locks are the mutexes of all objects. Some objects share one.
+// locks is a striped lock: several objects may share a mutex.
 type locks [1024]sync.Mutex
 
 var seed = maphash.MakeSeed()
@@ -282,7 +284,7 @@ func (o *Manager) CheckInService(object id.Object) error {
 	return err
 }
 
-// Current returns the source of an object or module. Errors: those of Lookup.
+// Current returns the source of an object or module. Errors are those of Lookup.
 func (o *Manager) Current(object id.Object) (s model.Source, isModule bool, err error) {
 	served, err := o.Lookup(object)
 	return served.Source, served.Script == nil, err

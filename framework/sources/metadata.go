@@ -13,53 +13,53 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Metadata is what the script of an object declares, and what the station knows.
+// Metadata combines the declarations of an object's script with what the station has stored for the object.
 type Metadata struct {
 	Object   id.Object
-	Path     string   // of the script, below the scripts folder, with slashes
-	Version  uint64   // of the source in service, 0 where none has ever loaded
+	Path     string   // slash-separated script path, relative to the scripts folder
+	Version  uint64   // version in service; 0 if none has ever loaded
 	Hash     string   // hex SHA-256 of the source in service, or of the newest version if the object is out of service
-	Declared []byte   // a JSON object: the script's table `object`, see MaxDeclared; nil where there is none
-	Methods  []string // that the object answers at "/", in the order of Allow; none of a module
-	Routes   []string // patterns of other paths that its own site answers, in the order of the script
+	Declared []byte   // the script's `object` table as JSON (see MaxDeclared); nil if there is none
+	Methods  []string // methods handled at "/", in the order of the Allow header; empty for a module
+	Routes   []string // patterns of the other routes of the object's site, in script order
 
-	Versions    uint64   // how many there are
-	Entries     uint64   // of the log, at most MaxCounted
-	MoreEntries bool     // there are more than Entries
-	Keys        []string // of the state, in the order of their bytes, at most MaxCounted
-	MoreKeys    bool     // there are more than Keys
+	Versions    uint64   // number of versions
+	Entries     uint64   // number of log entries, at most MaxCounted
+	MoreEntries bool     // the log has more than Entries entries
+	Keys        []string // state keys in byte order, at most MaxCounted
+	MoreKeys    bool     // the state has more keys than Keys lists
 
-	SourceError *SourceError // what is wrong with the script's file; nil where it is what runs
+	SourceError *SourceError // the problem with the script file; nil if the file is in service
 }
 
 const (
-	// MaxCounted is the most log entries that are counted, and keys that are named:
-	// metadata costs no more for an object that has millions.
+	// MaxCounted limits the log entries that Metadata counts and the keys that it lists, so that its cost does not grow
+	// with the object.
 	MaxCounted = 1000
-	// MaxDeclared is the most bytes of what a script declares. Fields that do not fit
-	// are left out, as are those that are no JSON.
+	// MaxDeclared is the size limit of a script's declarations, in bytes. Fields that do not fit, or cannot be encoded
+	// as JSON, are omitted.
 	MaxDeclared = 64 << 10
 )
 
-// SourceError is why an object does not run what the file of its script holds.
+// SourceError explains why an object does not run the content of its script file.
 type SourceError struct {
 	Kind    SourceErrorKind
-	Time    time.Time // since when; microseconds are kept
-	Hash    string    // of the file's text, empty where that is not known
-	File    string    // where it is wrong, below the scripts folder: the script, or a module that it requires
+	Time    time.Time // when the error first occurred, with microsecond precision
+	Hash    string    // hash of the file's content; empty if unknown
+	File    string    // the script or module with the error, relative to the scripts folder
 	Line    int       // 0 if none
 	Message string
-	Serving uint64 // the version that serves meanwhile, 0 where none does
+	Serving uint64 // the version that stays in service; 0 if none
 }
 
-// SourceErrorKind says what has become of a file.
+// SourceErrorKind classifies a SourceError.
 type SourceErrorKind string
 
-// The kinds of trouble.
+// The kinds of source errors.
 const (
-	Refused  SourceErrorKind = "refused"  // the text does not compile or load, or the object has another file
-	Conflict SourceErrorKind = "conflict" // it is a change of a version that is the newest no more
-	Pending  SourceErrorKind = "pending"  // it could not be stored, or its object not be read; that is tried again
+	Refused  SourceErrorKind = "refused"  // the file does not compile or load, or the object already has another file
+	Conflict SourceErrorKind = "conflict" // the file is an edit of a version that is no longer the newest
+	Pending  SourceErrorKind = "pending"  // the edit could not be stored or the object could not be read; will be retried
 	Behind   SourceErrorKind = "behind"   // the file could not be replaced by the newest version
 )
 
@@ -87,7 +87,7 @@ func (o *Manager) Metadata(ctx context.Context, caller id.Caller, object id.Obje
 		m.SourceError = &t
 	}
 	if s.OutOfService() != nil {
-		return m, nil //nolint:nilerr // what is stored of it may be what is wrong
+		return m, nil //nolint:nilerr // its stored data may be unreadable
 	}
 	if err := model.EachVersion(ctx, o.Store, object, func(*storage.Version) bool { m.Versions++; return false }); err != nil {
 		return Metadata{}, err
@@ -163,7 +163,7 @@ func (o *Manager) Details(ctx context.Context, list []model.Source) ([]Details, 
 		g.Go(func() (err error) {
 			s, gone := o.Find(list[i].Object)
 			if gone != nil || s.OutOfService() != nil {
-				return nil //nolint:nilerr // there is nothing to say of it
+				return nil //nolint:nilerr // the object has no details
 			}
 			if d, late := o.Declared(loading, s.Script); late == nil {
 				all[i].Description = d.Description

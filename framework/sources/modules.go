@@ -15,23 +15,23 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// modules are what scripts may require. Their texts are kept like those of objects, as versions; a source version of an
-// object names the versions that it runs with, so that it means the same when it is the newest no more.
+// modules holds the modules that scripts may require. Modules are versioned like objects. Each version of an object
+// pins the versions of its modules, so that its behavior does not change later.
 type modules struct {
-	newest   luahost.Modules      // replaced by every change, so that scripts may keep it
-	versions map[id.Object]uint64 // of newest
-	changed  bool                 // scripts that were refused may load now
-	edited   bool                 // on this station, which is to give objects the new versions
+	newest   luahost.Modules      // copy-on-write, so scripts may keep a reference
+	versions map[id.Object]uint64 // version numbers of the modules in newest
+	changed  bool                 // a module has changed, so refused scripts may load now
+	edited   bool                 // a module was edited on this station, which must therefore relink the objects
 }
 
 func isModule(object id.Object) bool { return strings.HasPrefix(string(object), "lib_") }
 
-// mentionsRequire reports whether a text may name a module. If not, no text has to be compiled to know that.
+// mentionsRequire reports whether a text may refer to a module. It is a cheap check that avoids compiling the text.
 func mentionsRequire(text []byte) bool {
 	return bytes.Contains(text, []byte("require")) || bytes.Contains(text, []byte("embed"))
 }
 
-// requiring is a script that loads if a text may be a module.
+// requiring returns a stub script that requires text as a module. It loads only if the module is valid.
 func (o *Manager) requiring(at location, text []byte) *Script {
 	p := o.script(at.path, luahost.Naming(at.module))
 	p.modules = maps.Clone(p.modules)
@@ -39,15 +39,15 @@ func (o *Manager) requiring(at location, text []byte) *Script {
 	return p
 }
 
-// loadSharedTexts puts texts into service that scripts embed from lib/ and that nobody has embedded so far.
+// loadSharedTexts puts embedded files from lib/ into service if no script has embedded them yet.
 func (o *Manager) loadSharedTexts(ctx context.Context, paths []string) {
 	for _, path := range o.lacking(paths) {
 		o.changed(ctx, path)
-		o.Folder.Again(path, 0) // after which comes relink
+		o.Folder.Again(path, 0) // triggers relink
 	}
 }
 
-// lacking gives those of some modules that are not in service, though they have a file.
+// lacking returns the module paths that exist on disk but are not in service.
 func (o *Manager) lacking(paths []string) []string {
 	return slices.DeleteFunc(slices.Clone(paths), func(path string) bool {
 		object, _, _ := scriptdir.Name(path)
@@ -56,7 +56,7 @@ func (o *Manager) lacking(paths []string) []string {
 	})
 }
 
-// setModule puts a module into the place of what has its name.
+// setModule adds a module, or replaces the module with the same name.
 func (o *Manager) setModule(at location, module luahost.Module, text []byte, version uint64) {
 	now := at.served(version, storage.Hash(text), text)
 	if was, err := o.Lookup(at.object); err == nil && was.Version == version && was.Hash == now.Hash {
@@ -73,7 +73,7 @@ func (o *Manager) setModule(at location, module luahost.Module, text []byte, ver
 	o.all.Set(at.object, now)
 }
 
-// dropModule takes a module away. Objects that use it keep the version that they have.
+// dropModule removes a module. Objects that use it keep their pinned version.
 func (o *Manager) dropModule(at location) {
 	m := &o.modules
 	m.newest, m.versions = maps.Clone(m.newest), maps.Clone(m.versions)
@@ -84,12 +84,12 @@ func (o *Manager) dropModule(at location) {
 	o.Log.Info("module was removed", "module", at.module, "path", at.path)
 }
 
-// relink gives objects the modules as they are after changes of some: each that uses one gets a new
-// version, or keeps the one it has if it does not load so. In a cluster only the station does so on which
-// a module was edited. Scripts that were refused may load now, and are looked at again.
+// relink updates objects after modules have changed. Each object that uses a changed module gets a new version, or
+// keeps its current one if it does not load with the change. In a cluster, only the station where the module was edited
+// creates these versions. relink also retries refused scripts, which may load now.
 func (o *Manager) relink(ctx context.Context) {
 	m := &o.modules
-	o.linking.RLock() // whoever writes waits for all changes of sources, and they for him
+	o.linking.RLock() // check under the read lock first: the write lock blocks all source changes
 	changed := m.changed
 	o.linking.RUnlock()
 	if !changed {
@@ -97,7 +97,7 @@ func (o *Manager) relink(ctx context.Context) {
 	}
 	o.linking.Lock()
 	defer o.linking.Unlock()
-	if !m.changed { // somebody else has just done it
+	if !m.changed { // a concurrent relink has done the work
 		return
 	}
 	m.changed = false
@@ -106,7 +106,7 @@ func (o *Manager) relink(ctx context.Context) {
 	o.mu.RLock()
 	o.all.Scan(func(object id.Object, s Served) bool {
 		t := o.sourceErrors[object]
-		ofFile := t.Hash != s.Hash // else the text that is in service does not load with the newest modules
+		ofFile := t.Hash != s.Hash // if false, the running text fails to load with the newest modules
 		if m.edited && !m.have(s.uses) || t.Kind == Refused && !ofFile && len(s.uses) > 0 {
 			all = append(all, s)
 		}
@@ -128,7 +128,7 @@ func (o *Manager) relink(ctx context.Context) {
 	m.edited = false
 }
 
-// relinkLater has the file of a module looked at again, after which comes relink.
+// relinkLater schedules a relink by having the watcher report one module file again.
 func (o *Manager) relinkLater() {
 	for module := range o.modules.versions {
 		o.Folder.Again(o.PathOf(module), retryPause)
@@ -136,7 +136,7 @@ func (o *Manager) relinkLater() {
 	}
 }
 
-// relinkOne gives an object the modules as they are. Trouble that its file has on its own stays.
+// relinkOne updates an object to the newest modules. It keeps a source error that the file itself causes.
 func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	at := location{object: s.Object, path: s.Path}
 	info, err := o.Kernel.Info(ctx, at.object)
@@ -162,12 +162,12 @@ func (o *Manager) relinkOne(ctx context.Context, s Served) error {
 	return err
 }
 
-// have reports whether the modules are those versions.
+// have reports whether all versions in uses are the newest ones.
 func (m *modules) have(uses []storage.Use) bool {
 	return !slices.ContainsFunc(uses, func(u storage.Use) bool { return m.versions[u.Module] != u.Version })
 }
 
-// uses gives the versions of the modules that a script runs with, which has been compiled.
+// uses returns the versions of the modules that a script is linked with. The script must have been compiled.
 func (m *modules) uses(s *Script) (uses []storage.Use) {
 	for _, name := range s.names {
 		module := luahost.ModuleID(name)
@@ -177,14 +177,15 @@ func (m *modules) uses(s *Script) (uses []storage.Use) {
 	return uses
 }
 
-// modulesOf gives the modules that a text ran with when it was a version's, as far as they are here: an
-// object that was imported may have run with others. Whoever loads the script learns what is missing.
-// texts has their texts by the same names.
-func (o *Manager) modulesOf(ctx context.Context, text []byte, uses []storage.Use) (all luahost.Modules, texts map[string][]byte, err error) {
+// modulesOf returns the modules that a stored version pins, and their texts, both by name. It omits modules that this
+// station lacks, which can happen for an imported object; loading the script then reports them as missing.
+func (o *Manager) modulesOf(
+	ctx context.Context, text []byte, uses []storage.Use,
+) (all luahost.Modules, texts map[string][]byte, err error) {
 	all, texts = luahost.Modules{}, map[string][]byte{}
 	p, err := luahost.Compile(text)
 	if err != nil {
-		return all, texts, nil //nolint:nilerr // whoever loads the script learns that
+		return all, texts, nil //nolint:nilerr // loading the script reports the error
 	}
 	for todo := p.Requires(); len(todo) > 0; todo = todo[1:] {
 		name := todo[0]
@@ -196,7 +197,7 @@ func (o *Manager) modulesOf(ctx context.Context, text []byte, uses []storage.Use
 		switch {
 		case transient(err):
 			return nil, nil, err
-		case err != nil: // it is lost, or damaged
+		case err != nil: // the version is lost or damaged
 			continue
 		}
 		module := luahost.CompileModule(name, v.Text)
@@ -208,7 +209,7 @@ func (o *Manager) modulesOf(ctx context.Context, text []byte, uses []storage.Use
 	return all, texts, nil
 }
 
-// headUses gives the modules that the newest version of an object runs with.
+// headUses returns the module versions that the newest version of an object uses.
 func (o *Manager) headUses(ctx context.Context, object id.Object) ([]storage.Use, error) {
 	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: 1})
 	if err != nil || len(list) == 0 {
@@ -217,7 +218,8 @@ func (o *Manager) headUses(ctx context.Context, object id.Object) ([]storage.Use
 	return list[0].Uses, nil
 }
 
-// changedUses says what differs between the modules of two versions of one text; empty if nothing does.
+// changedUses describes the differences between two lists of module versions. It returns an empty string if there are
+// none.
 func changedUses(old, now []storage.Use) string {
 	var parts []string
 	for _, u := range now {

@@ -54,7 +54,8 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 		limit      int
 	}{{"author", p.Author, MaxAuthor}, {"message", p.Message, MaxMessage}} {
 		if len(f.text) > f.limit || !utf8.ValidString(f.text) {
-			return Published{}, errs.New(errs.Invalid, "bad_version_text", "The %s of a version is up to %d bytes of UTF-8.", f.name, f.limit)
+			return Published{}, errs.New(errs.Invalid, "bad_version_text",
+				"The %s of a version is up to %d bytes of UTF-8.", f.name, f.limit)
 		}
 	}
 	_, shared := luahost.Embeds(p.Text)
@@ -71,15 +72,15 @@ func (o *Manager) save(ctx context.Context, p Publication, build buildFunc) (Pub
 		}
 		if o.Registry == nil || p.IfMatch != "" || errs.From(err).CodeOf() != registry.CodeStaleBase || ctx.Err() != nil {
 			return done, err
-		} // else another station was faster, and this text replaces its
+		} // otherwise another station saved first: retry on top of its version
 	}
 }
 
-// errBehind says that another station has saved a version that is not here yet, and whose texts a script needs.
+// errBehind means that a save needs the embedded files of a version that this station has not received yet.
 var errBehind = errs.New(errs.Unavailable, "", "This station is about to get a newer version of the object; try again.")
 
-// withTexts gives a script with the texts that were sent, else with those of the newest version, and with those from the
-// folder that this one lacks.
+// withTexts joins a script with its embedded files. It takes each file from the request, or else from the newest
+// version, or else from the scripts folder.
 func (o *Manager) withTexts(at location, p Publication, newest storage.ObjectInfo) ([]byte, error) {
 	s, err := o.Lookup(at.object)
 	own, _ := luahost.Embeds(p.Text)
@@ -87,13 +88,14 @@ func (o *Manager) withTexts(at location, p Publication, newest storage.ObjectInf
 		return nil, errBehind
 	}
 	if s.Version == 0 {
-		s.Text = nil // it does not load
+		s.Text = nil // the listed text does not load
 	}
 	source := o.Folder.Source(at.path, p.Text, s.Text, p.Files)
 	sent := slices.Sorted(maps.Keys(p.Files))
 	if i := slices.IndexFunc(sent, func(name string) bool { return !slices.Contains(own, name) }); i >= 0 {
-		if _, err := luahost.CompileFile(at.path, source); err == nil { // else nobody knows what it embeds, and install says why
-			return nil, errs.New(errs.Invalid, "not_embedded", "The script does not embed the file %q from its own folder: leave it out.", textutil.Clip(sent[i], 64))
+		if _, err := luahost.CompileFile(at.path, source); err == nil { // otherwise install reports the error
+			return nil, errs.New(errs.Invalid, "not_embedded",
+				"The script does not embed the file %q from its own folder: leave it out.", textutil.Clip(sent[i], 64))
 		}
 	}
 	return source, nil
@@ -128,7 +130,7 @@ func (o *Manager) publish(ctx context.Context, p Publication, build buildFunc) (
 	return Published{Version: done.Version.Number, Hash: done.Version.Hash, Minted: done.Created}, nil
 }
 
-// newest gives what is known of an object's newest version, which another station may have saved a moment ago.
+// newest returns an object's storage info, updated from the registry if another station has just saved a newer version.
 func (o *Manager) newest(ctx context.Context, object id.Object) (storage.ObjectInfo, error) {
 	info, err := o.Kernel.Info(ctx, object)
 	if err == nil && o.Registry != nil {
@@ -139,7 +141,7 @@ func (o *Manager) newest(ctx context.Context, object id.Object) (storage.ObjectI
 	return info, err
 }
 
-// locateObject gives where the script of an object lies, or will. Errors: errs.Conflict for a module.
+// locateObject returns the current or future location of an object's script. It returns errs.Conflict for a module.
 func (o *Manager) locateObject(ctx context.Context, object id.Object) (location, error) {
 	s, err := o.Lookup(object)
 	switch {
@@ -155,8 +157,8 @@ func (o *Manager) locateObject(ctx context.Context, object id.Object) (location,
 	return location{object: object, path: path}, err
 }
 
-// locate gives where the script of a publication lies, or will. Errors: errs.Invalid for a path that is none of the object;
-// errs.Conflict for another one than the script has, and for a module.
+// locate returns the current or future location of a publication's script. It returns errs.Invalid if p.Path does not
+// map to the object's ID, and errs.Conflict if the script already has another path or the ID is that of a module.
 func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
 	at, err := o.locateObject(ctx, p.Object)
 	if err != nil || p.Path == "" || p.Path == at.path {
@@ -164,9 +166,10 @@ func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
 	}
 	if !scriptdir.IsPathOf(p.Path, p.Object) {
 		return at, errs.New(errs.Invalid, "bad_path",
-			"%q is not the path of the script of %q: that is the id with .lua behind it, and may have a / in the place of each _. It names no hidden folder.", textutil.Clip(p.Path, 64), p.Object)
+			"%q is not the path of the script of %q: that is the id with .lua behind it, and may have a / in the place of each _. It names no hidden folder.",
+			textutil.Clip(p.Path, 64), p.Object)
 	}
-	files := o.Folder.Twins(p.Object) // one may be in no service
+	files := o.Folder.Twins(p.Object) // includes files that are not in service
 	if _, err := o.Lookup(p.Object); err == nil {
 		files = append(files, scriptdir.Twin{Path: at.path})
 	}
@@ -180,18 +183,18 @@ func (o *Manager) locate(ctx context.Context, p Publication) (location, error) {
 	return at, nil
 }
 
-// edit is a change of a version, made now.
+// edit returns an edit based on version base, stamped with the current time.
 func (at location) edit(base uint64, v storage.Version) registry.Edit {
 	v.Time = time.Now().UTC().Truncate(time.Microsecond)
 	return registry.Edit{Object: at.object, Path: at.path, Base: base, Version: v}
 }
 
-// install makes a text that loads the newest version, and serves it with the modules as they are now. p is the text, or
-// what requires it if it is a module.
-// Errors: errs.Source; errs.Conflict if the base is not the newest version; those of storage and the registry.
+// install validates an edit, stores it as the newest version and serves it with the newest modules. p is the edited
+// script or, for a module, a stub that requires it. install returns errs.Source if p does not load, errs.Conflict if
+// the base is not the newest version, or an error from storage or the registry.
 func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *Script, fromFile bool) (registry.Published, error) {
 	names, err := p.check()
-	if err != nil { // what does not load is no version
+	if err != nil { // a script that does not load never becomes a version
 		return registry.Published{}, err
 	}
 	release, err := o.claimNames(ctx, at, p, names, fromFile)
@@ -217,7 +220,7 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 	return done, nil
 }
 
-// nextVersion says which version an edit is: in a cluster the registry does.
+// nextVersion assigns a version to an edit. In a cluster, the registry assigns it.
 func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Published, error) {
 	if o.Registry != nil {
 		return o.Registry.Publish(ctx, e)
@@ -226,7 +229,11 @@ func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Pu
 	if err != nil {
 		return registry.Published{}, err
 	}
-	head := registry.Source{Object: e.Object, Incarnation: lineage.IncarnationOf(info.Incarnation), Version: registry.Version{Number: info.Head, Hash: info.Hash}}
+	head := registry.Source{
+		Object:      e.Object,
+		Incarnation: lineage.IncarnationOf(info.Incarnation),
+		Version:     registry.Version{Number: info.Head, Hash: info.Hash},
+	}
 	if info.Hash == e.Version.Hash {
 		if head.Version.Uses, err = o.headUses(ctx, e.Object); err != nil {
 			return registry.Published{}, err
@@ -235,8 +242,8 @@ func (o *Manager) nextVersion(ctx context.Context, e registry.Edit) (registry.Pu
 	return registry.Next(head, e)
 }
 
-// applySource stores the newest source of an object or module, puts it into service, and brings the file up to it, unless the
-// text came from there. p is nil if it is to run with the modules that it names.
+// applySource stores the newest source of an object or module and puts it into service. It also updates the file,
+// unless fromFile is set. If p is nil, the script runs with the module versions that s pins.
 func (o *Manager) applySource(ctx context.Context, at location, s registry.Source, p *Script, fromFile bool) (err error) {
 	if err := o.catchUp(ctx, s); err != nil {
 		return err
@@ -273,7 +280,7 @@ func (o *Manager) applySource(ctx context.Context, at location, s registry.Sourc
 	return nil
 }
 
-// listVersion lists a version that was put into service.
+// listVersion records and logs a version that was put into service.
 func (o *Manager) listVersion(ctx context.Context, at location, v storage.Version, p *Script) {
 	if at.module != "" {
 		o.setModule(at, p.modules[at.module], v.Text, v.Number)
@@ -287,8 +294,8 @@ func (o *Manager) listVersion(ctx context.Context, at location, v storage.Versio
 	}
 }
 
-// store writes a version into its file, then stores it together with the note that the file holds it. If the station is
-// killed in between, it finds an edited file when it starts, and takes that in. inFile is false if the file was left alone.
+// store writes a version to its file, then commits it as the working version. After a crash in between, the next start
+// finds an edited file and accepts it. inFile is false if the file was left unchanged.
 func (o *Manager) store(ctx context.Context, at location, p kernel.Publication) (inFile bool, err error) {
 	if p.FromFile {
 		return true, o.Kernel.Publish(ctx, p)
@@ -300,7 +307,7 @@ func (o *Manager) store(ctx context.Context, at location, p kernel.Publication) 
 	p.FromFile = inFile
 	err = o.Kernel.Publish(ctx, p)
 	unknown := errs.Is(err, errs.Unknown)
-	if unknown { // the object is to run what its file holds, whether or not that is stored
+	if unknown { // the object must end up running the file's content, whether or not the commit was stored
 		o.mu.Lock()
 		o.unsure[at.object] = p.Version.Hash
 		o.mu.Unlock()
@@ -319,8 +326,9 @@ func (o *Manager) store(ctx context.Context, at location, p kernel.Publication) 
 	return inFile, err
 }
 
-// writeFile writes a version into its file before it is stored. A file is left alone if it may hold a change that is no
-// version yet, or if nobody would know after a crash that it was in line with the newest version: see bring.
+// writeFile writes a version to its file before the version is stored. It leaves the file unchanged if the file may
+// hold an unsaved edit, or if the newest version is not the working version, because a crash would then cause a
+// conflict. See reconcile.
 func (o *Manager) writeFile(ctx context.Context, at location, v storage.Version) (c *scriptdir.Change, inFile bool, err error) {
 	info, err := o.Kernel.Info(ctx, at.object)
 	if err != nil {
@@ -345,10 +353,10 @@ func (o *Manager) writeFile(ctx context.Context, at location, v storage.Version)
 		}
 	}
 	c, err = o.Folder.Change(at.path, file.Text, v.Text)
-	return c, err == nil, nil // bring tries again, and says what is wrong
+	return c, err == nil, nil // reconcile retries and reports the error
 }
 
-// syncFile brings an object in line with its file.
+// syncFile reads an object's file and reconciles the object with it.
 func (o *Manager) syncFile(ctx context.Context, at location) error {
 	file, unread := o.Folder.Read(at.path)
 	info, err := o.info(ctx, at.object)
@@ -358,8 +366,8 @@ func (o *Manager) syncFile(ctx context.Context, at location) error {
 	return o.syncScript(ctx, at, file, unread, info)
 }
 
-// logSaved logs what became of a version that somebody saved while this station ran. Of all others, as a start finds them and a
-// station that joins a cluster gets them, that would be a line for each.
+// logSaved logs an event of a version at info level if the version was saved while this station was running. Older
+// versions are logged at debug level; otherwise starting or joining a cluster would log one line per object.
 func (o *Manager) logSaved(ctx context.Context, saved time.Time, message string, args ...any) {
 	if !o.watching || saved.Before(o.began) {
 		o.Log.DebugContext(ctx, message, args...)

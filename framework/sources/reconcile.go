@@ -19,8 +19,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// workingHash gives the hash of the version that the file is known to hold; empty if that is none. If
-// storage has lost the version, it gives the hash of no text.
+// workingHash returns the hash of the working version, or an empty string if there is none. If storage has lost that
+// version, it returns a value that matches no hash.
 func (o *Manager) workingHash(ctx context.Context, info storage.ObjectInfo) (string, error) {
 	switch info.Working {
 	case 0:
@@ -38,9 +38,9 @@ func (o *Manager) workingHash(ctx context.Context, info storage.ObjectInfo) (str
 	return list[0].Hash, nil
 }
 
-// reconcile brings an object or module in line with its file, which is nil if there is none. It may be
-// repeated. The caller has the lock. An error means that storage or the registry failed; all else that
-// is wrong becomes the object's trouble.
+// reconcile applies the rules in DESIGN.md to an object or module and its file, which is nil if missing. It is
+// idempotent. The caller holds the object's lock. It returns an error only if storage or the registry fails; any other
+// problem is recorded as a source error.
 func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) error {
 	removed := o.isRemoved(at.object)
 	_, out := o.Lookup(at.object)
@@ -48,7 +48,7 @@ func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Sc
 	switch {
 	case file == nil:
 		return o.reconcileMissing(ctx, at, info)
-	case removed && (out == nil || untouched): // follow deals with the file
+	case removed && (out == nil || untouched): // follow handles the file
 		return nil
 	case !removed && file.Hash == info.Hash:
 		if info.Working != info.Head {
@@ -77,19 +77,19 @@ func (o *Manager) reconcile(ctx context.Context, at location, file *scriptdir.Sc
 		return err
 	}
 	switch {
-	case removed: // somebody wants the object again
+	case removed: // a new save restores a removed object
 	case info.Hash != "" && file.Hash == held, half:
 		return o.refresh(ctx, at, file, info)
-	case info.Hash == "", held == info.Hash, held == "" && o.Registry == nil: // it is a change of the newest version, as far as anybody knows
+	// As far as is known, the file is an edit of the newest version.
+	case info.Hash == "", held == info.Hash, held == "" && o.Registry == nil:
 	default:
 		return o.reportConflict(ctx, at, *file, info)
 	}
 	return o.acceptEdit(ctx, at, *file, info)
 }
 
-// halfReplaced reports whether a script and its texts are partly those of the version that the files are known to hold, and
-// partly those of the newest: the station was killed while it replaced them. If nobody has touched them while this station
-// ran, texts may be missing too.
+// halfReplaced reports whether a script and its embedded files are a mix of the working version and the newest version,
+// which means that the station crashed while replacing them. If untouched is set, embedded files may also be missing.
 func (o *Manager) halfReplaced(ctx context.Context, info storage.ObjectInfo, source []byte, untouched bool) (bool, error) {
 	script, texts := luahost.Split(source)
 	if info.Working == 0 || info.Working == info.Head && !untouched || len(texts) == 0 {
@@ -100,7 +100,7 @@ func (o *Manager) halfReplaced(ctx context.Context, info storage.ObjectInfo, sou
 		v, err := o.Store.Version(ctx, info.Object, number)
 		if err != nil && transient(err) {
 			return false, err
-		} else if err != nil { // it is lost, or damaged
+		} else if err != nil { // the version is lost or damaged
 			continue
 		}
 		old, parts := luahost.Split(v.Text)
@@ -114,7 +114,7 @@ func (o *Manager) halfReplaced(ctx context.Context, info storage.ObjectInfo, sou
 	}), nil
 }
 
-// reconcileMissing brings an object in line that has no file.
+// reconcileMissing reconciles an object whose file is missing.
 func (o *Manager) reconcileMissing(ctx context.Context, at location, info storage.ObjectInfo) error {
 	s, _ := o.Lookup(at.object)
 	switch {
@@ -122,8 +122,10 @@ func (o *Manager) reconcileMissing(ctx context.Context, at location, info storag
 	case info.Working != info.Head: // the newest version was never in the file
 		return o.refresh(ctx, at, nil, info)
 	case o.Registry == nil:
-	case !s.hasFile, o.Folder.Untouched(at.path): // nobody has removed it
-		o.Log.Warn(fmt.Sprintf("script is missing, and is written again; to delete it on all stations, run \"station rm %s\"", at.object), "path", at.path)
+	case !s.hasFile, o.Folder.Untouched(at.path): // the file was not removed on purpose
+		o.Log.Warn(fmt.Sprintf(
+			"script is missing, and is written again; to delete it on all stations, run \"station rm %s\"", at.object),
+			"path", at.path)
 		return o.refresh(ctx, at, nil, info)
 	default:
 		if err := o.withdraw(ctx, at, info); err != nil {
@@ -138,8 +140,8 @@ func (o *Manager) reconcileMissing(ctx context.Context, at location, info storag
 	return nil
 }
 
-// leftover deals with a script that nobody has written while this station ran: it may be from before an absence, or from
-// an older container image. done is false for an edit that was made while the station was down.
+// leftover handles a script that has not been written since the station started. It may date from before a downtime, or
+// come from an older container image. done is false for an edit that was made while the station was down.
 func (o *Manager) leftover(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) (done bool, err error) {
 	if info.Hash == "" {
 		source, known := o.Registry.Source(at.object)
@@ -149,25 +151,27 @@ func (o *Manager) leftover(ctx context.Context, at location, file *scriptdir.Scr
 		case o.joined && !known:
 			o.skipFile(at, "it was here when the station joined its cluster")
 		}
-		return o.joined || source.Deleted, nil // the source of an object that is known is on its way
+		return o.joined || source.Deleted, nil // for a known object, the registry will deliver the source
 	}
 	number, err := o.numberOf(ctx, at.object, file.Hash)
 	if err != nil || number == 0 {
 		return false, err
 	}
 	if info.Working == info.Head {
-		o.Log.Warn(fmt.Sprintf("script was older than the newest version, which takes its place; to go back, run \"station rollback %s %d\"", at.object, number), "path", at.path)
+		o.Log.Warn(fmt.Sprintf(
+			"script was older than the newest version, which takes its place; to go back, run \"station rollback %s %d\"",
+			at.object, number), "path", at.path)
 	}
 	return true, o.refresh(ctx, at, file, info)
 }
 
-// skipFile leaves a file as it is until somebody saves it again.
+// skipFile ignores a file until it is saved again.
 func (o *Manager) skipFile(at location, why string) {
 	o.Folder.Leave(at.path)
 	o.Log.Warn("script is not published, since "+why+": save it again if all stations shall have it", "object", at.object, "path", at.path)
 }
 
-// numberOf gives the newest version of an object that has a text; 0 if there is none.
+// numberOf returns the number of the newest version with the given hash, or 0 if there is none.
 func (o *Manager) numberOf(ctx context.Context, object id.Object, hash string) (number uint64, err error) {
 	err = model.EachVersion(ctx, o.Store, object, func(v *storage.Version) bool {
 		if v.Hash == hash {
@@ -187,13 +191,14 @@ func (o *Manager) isRemoved(object id.Object) bool {
 	return s.Removed
 }
 
-// refresh writes the newest version into the file, which holds an older one or is not there, and serves it.
+// refresh writes the newest version to an outdated or missing file, and serves it.
 func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Script, info storage.ObjectInfo) error {
 	head, err := o.Store.Version(ctx, at.object, info.Head)
 	if err != nil {
 		return err
 	}
-	if _, err := luahost.Compile(head.Text); err != nil && info.Working == 0 && at.module == "" { // it was imported and is no Lua: it waits for a script
+	// An imported source that is not Lua is not written: the object waits for a script.
+	if _, err := luahost.Compile(head.Text); err != nil && info.Working == 0 && at.module == "" {
 		return o.Kernel.SetWorking(ctx, at.object, info.Head)
 	}
 	var old []byte
@@ -201,12 +206,17 @@ func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Scri
 		old = file.Text
 	}
 	switch err := o.Folder.Replace(at.path, old, head.Text); {
-	case errors.Is(err, scriptdir.ErrNotReplaced): // it was written just now, and will be told
+	case errors.Is(err, scriptdir.ErrNotReplaced): // the file has just changed; the watcher will report it
 	case err != nil:
 		if err := o.serveNewest(ctx, at, head.Text, info); err != nil {
 			return err
 		}
-		t := SourceError{Kind: Behind, File: at.path, Serving: info.Head, Message: fmt.Sprintf("the file could not be replaced by version %d: %v", info.Head, err)}
+		t := SourceError{
+			Kind:    Behind,
+			File:    at.path,
+			Serving: info.Head,
+			Message: fmt.Sprintf("the file could not be replaced by version %d: %v", info.Head, err),
+		}
 		if file != nil {
 			t.Hash = file.Hash
 		}
@@ -222,7 +232,7 @@ func (o *Manager) refresh(ctx context.Context, at location, file *scriptdir.Scri
 	return o.serveNewest(ctx, at, head.Text, info)
 }
 
-// serveNewest serves the newest version, with the modules that it names, and ends the trouble.
+// serveNewest serves the newest version with its pinned modules, and clears the source error.
 func (o *Manager) serveNewest(ctx context.Context, at location, text []byte, info storage.ObjectInfo) error {
 	if at.module != "" {
 		o.setModule(at, luahost.CompileModule(at.module, text), text, info.Head)
@@ -250,9 +260,9 @@ func (o *Manager) serveNewest(ctx context.Context, at location, text []byte, inf
 	return err
 }
 
-// acceptEdit makes an edit the newest version.
+// acceptEdit stores an edited file as the newest version.
 func (o *Manager) acceptEdit(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) error {
-	if o.Registry != nil && !o.watching { // nothing waits for the registry while the station starts
+	if o.Registry != nil && !o.watching { // startup must not wait for the registry
 		o.Folder.Again(at.path, 0)
 		if info.Hash == "" {
 			return nil
@@ -266,7 +276,12 @@ func (o *Manager) acceptEdit(ctx context.Context, at location, file scriptdir.Sc
 	}
 	err := luahost.CheckText(at.path, file.Text)
 	if err == nil {
-		_, err = o.install(ctx, at, at.edit(info.Head, storage.Version{Author: "station", Message: readFrom + at.path + o.changedTexts(at, file.Text), Hash: file.Hash, Text: file.Text}), p, true)
+		_, err = o.install(ctx, at, at.edit(info.Head, storage.Version{
+			Author:  "station",
+			Message: readFrom + at.path + o.changedTexts(at, file.Text),
+			Hash:    file.Hash,
+			Text:    file.Text,
+		}), p, true)
 	}
 	if errs.Is(err, errs.Source) {
 		return o.refuse(ctx, at, file.Text, info, err)
@@ -277,7 +292,8 @@ func (o *Manager) acceptEdit(ctx context.Context, at location, file scriptdir.Sc
 	return err
 }
 
-// changedTexts says which of the files that a script embeds are others than in the version that serves; empty if none is.
+// changedTexts returns a suffix for the version message that lists the files that differ from the running version. It
+// is empty if no embedded file has changed.
 func (o *Manager) changedTexts(at location, source []byte) string {
 	s, err := o.Lookup(at.object)
 	if err != nil || s.Version == 0 {
@@ -300,9 +316,8 @@ func (o *Manager) changedTexts(at location, source []byte) string {
 	return textutil.Clip(" (changed: "+strings.Join(changed, ", "), MaxMessage/2) + ")"
 }
 
-// serveLastGood makes sure that an object whose file cannot be served is in service all the same, and gives the
-// version: the one that serves, else the newest that is stored. If none loads, the object answers why,
-// which is what its author needs to see.
+// serveLastGood keeps an object in service although its file cannot be served, and returns the version that it runs:
+// the current one, or else the newest stored one. If neither loads, calls return the error, so that the author sees it.
 func (o *Manager) serveLastGood(ctx context.Context, at location, text []byte, info storage.ObjectInfo, why error) (uint64, error) {
 	if s, err := o.Lookup(at.object); err == nil && s.Version > 0 {
 		return s.Version, nil
@@ -331,12 +346,13 @@ func (o *Manager) serveLastGood(ctx context.Context, at location, text []byte, i
 	return 0, nil
 }
 
-// serveError has an object or module answer why there is nothing to serve. text is nil if that is not
-// the fault of a text.
+// serveError makes an object or module fail with why. text is nil if the source is not at fault.
 func (o *Manager) serveError(at location, text []byte, info storage.ObjectInfo, why error) {
 	switch {
 	case at.module != "":
-		o.setModule(at, luahost.Module{Err: errs.Wrap(errs.Source, "publish", why, "The module %s is out of service: %s", at.path, errs.From(why).Text())}, text, 0)
+		o.setModule(at, luahost.Module{
+			Err: errs.Wrap(errs.Source, "publish", why, "The module %s is out of service: %s", at.path, errs.From(why).Text()),
+		}, text, 0)
 	case text == nil:
 		o.serve(at, 0, info.Hash, nil, o.failing(nil, outOfService(at.object, why)))
 	default:
@@ -344,7 +360,7 @@ func (o *Manager) serveError(at location, text []byte, info storage.ObjectInfo, 
 	}
 }
 
-// remove takes an object out of service, or a module from those that may be required. What is stored of it stays.
+// remove takes an object or module out of service. Its stored data is kept.
 func (o *Manager) remove(at location) {
 	o.clearError(at)
 	if _, err := o.Lookup(at.object); err != nil {

@@ -13,12 +13,12 @@ import (
 
 // Limits on running the tests of scripts on a live station.
 const (
-	TestRuns = 2                // scripts whose tests run at the same time
-	TestTime = 30 * time.Second // all tests of one script, waiting included
+	TestRuns = 2                // number of scripts whose tests may run concurrently
+	TestTime = 30 * time.Second // time limit for all tests of one script, including the wait
 )
 
-// Test runs the tests of the script that an object runs, beside its calls: nothing of the object is read or changed.
-// Tests that fail are no error.
+// Test runs the tests of an object's current script without reading or changing the object. Failed tests appear in the
+// report, not in the error.
 func (o *Manager) Test(ctx context.Context, object id.Object) (scripttest.Report, error) {
 	s, err := o.Find(object)
 	if err != nil {
@@ -27,7 +27,7 @@ func (o *Manager) Test(ctx context.Context, object id.Object) (scripttest.Report
 	return o.test(ctx, s)
 }
 
-// TestDraft is Test for a source that is not saved. Errors are those of a save, too.
+// TestDraft is like Test for an unsaved source. It can also return the errors of Draft.
 func (o *Manager) TestDraft(ctx context.Context, p Publication) (scripttest.Report, error) {
 	s, err := o.loadDraft(ctx, p)
 	if err != nil {

@@ -20,36 +20,35 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Script is a kernel.Program that compiles its text when it is first run, so that a station with
-// many objects starts at once.
+// Script is a kernel.Program that is compiled on first use, so that a station with many objects starts quickly.
 type Script struct {
 	Limits luahost.Limits
 
-	file     string // by which errors name it; empty if it has none
+	file     string // file name for error messages; may be empty
 	text     []byte
 	settings luahost.Settings
-	modules  luahost.Modules // that it may require
+	modules  luahost.Modules // modules that the script may require
 
 	once    sync.Once
 	program *luahost.Program
-	names   []string // of the modules that it runs with
+	names   []string // names of the linked modules
 	err     error
 
-	declared atomic.Pointer[Declared]  // nil until somebody asks
-	saved    atomic.Pointer[time.Time] // the same
+	declared atomic.Pointer[Declared]  // cached by Manager.Declared
+	saved    atomic.Pointer[time.Time] // cached by Manager.Saved
 	recorded atomic.Bool               // see Recorded
 }
 
 var _ kernel.Program = (*Script)(nil)
 
-// script gives a text that runs with the modules as they are now.
+// script returns a Script that uses the newest modules.
 func (o *Manager) script(file string, text []byte) *Script {
 	s := &Script{file: file, text: text, Limits: o.Limits, settings: o.Settings, modules: o.modules.newest}
 	s.recorded.Store(!bytes.Contains(text, []byte("recorded")))
 	return s
 }
 
-// pinned gives a version's script, with the modules that it ran with. Errors: those of storage.
+// pinned returns a Script that uses the module versions listed in uses. Errors come from storage.
 func (o *Manager) pinned(ctx context.Context, file string, text []byte, uses []storage.Use) (*Script, error) {
 	p := o.script(file, text)
 	var err error
@@ -59,22 +58,22 @@ func (o *Manager) pinned(ctx context.Context, file string, text []byte, uses []s
 	return p, err
 }
 
-// failing gives a script that answers an error to each call.
+// failing returns a Script that fails every call with err.
 func (o *Manager) failing(text []byte, err error) *Script {
 	p := o.script("", text)
 	p.once.Do(func() { p.err = err })
 	return p
 }
 
-// outOfService is the error of an object that storage does not give.
+// outOfService returns the error for an object whose source cannot be read from storage.
 func outOfService(object id.Object, why error) error {
 	e := errs.New(errs.Unavailable, model.OutOfService, "The object %q is out of service: %s", object, errs.From(why).Text())
 	e.Op, e.Err = "publish", why
 	return e
 }
 
-// OutOfService says why an object is listed that runs no text, and nil if it runs one. Its hash is
-// that of the newest version, on which a mended source is put.
+// OutOfService returns the reason why a listed object has no source to run, or nil if it has one. The Hash of such an
+// object is that of its newest version, so that a fixed source can be saved on top of it.
 func (s *Served) OutOfService() error {
 	if s.Script == nil || s.Version > 0 || s.Script.text != nil {
 		return nil
@@ -82,7 +81,7 @@ func (s *Served) OutOfService() error {
 	return s.Script.err
 }
 
-// compile gives the program with its modules. Errors: errs.Source; that of failing.
+// compile compiles the script and links its modules, once. It returns errs.Source, or the error passed to failing.
 func (s *Script) compile() (*luahost.Program, error) {
 	s.once.Do(func() {
 		if s.program, s.err = luahost.CompileFile(s.file, s.text); s.err == nil {
@@ -96,10 +95,11 @@ func (s *Script) compile() (*luahost.Program, error) {
 // HasSchedules implements kernel.Program.
 func (s *Script) HasSchedules() bool { return bytes.Contains(s.text, []byte("schedules")) }
 
-// Recorded implements kernel.Program. What a script says that has the word is known once it has loaded.
+// Recorded implements kernel.Program. If the text contains the word "recorded", the result is false until the script
+// has loaded.
 func (s *Script) Recorded() bool { return s.recorded.Load() }
 
-// NewVM implements kernel.Program. Errors: those of Load.
+// NewVM implements kernel.Program. Errors are those of Load.
 func (s *Script) NewVM(pass func()) (kernel.VM, error) {
 	vm, err := s.Load(pass)
 	if err != nil {
@@ -108,7 +108,8 @@ func (s *Script) NewVM(pass func()) (kernel.VM, error) {
 	return vm, nil
 }
 
-// Load gives the script, loaded. Errors: errs.Source; errs.Unavailable if the object is out of service.
+// Load returns a new VM with the script loaded. It returns errs.Source if the script does not load, and
+// errs.Unavailable if the object is out of service.
 func (s *Script) Load(pass func()) (*luahost.VM, error) {
 	p, err := s.compile()
 	if err != nil {
@@ -122,7 +123,7 @@ func (s *Script) Load(pass func()) (*luahost.VM, error) {
 	return vm, err
 }
 
-// loads says why a script cannot be served.
+// loads returns an error if the script does not load.
 func (s *Script) loads() error {
 	vm, err := s.Load(nil)
 	if err == nil {
@@ -131,7 +132,8 @@ func (s *Script) loads() error {
 	return err
 }
 
-// check says why a text may be no new version, and gives its host names if it may. Errors: errs.Source.
+// check validates the script as a new version and returns its host names. It returns errs.Source if the script is
+// invalid.
 func (s *Script) check() (names []string, err error) {
 	vm, err := s.Load(nil)
 	if err != nil {
@@ -144,26 +146,26 @@ func (s *Script) check() (names []string, err error) {
 	return vm.Hosts()
 }
 
-// maxDescription is the most bytes of a description.
+// maxDescription is the size limit of a description, in bytes.
 const maxDescription = 256
 
-// Declared is what a script says of itself.
+// Declared holds the declarations of a script.
 type Declared struct {
 	Fields      []byte        // JSON
-	Routes      *routes.Table // nil for one that does not load
-	Access      routes.Access // what everybody may call
-	Methods     []string      // at "/"
-	Public      []string      // those of them that everybody may call
-	Hosts       []string      // names of the site that the object is
-	Readers     []string      // origins whose pages may read its answers
+	Routes      *routes.Table // nil if the script does not load
+	Access      routes.Access // what visitors may call
+	Methods     []string      // methods handled at "/"
+	Public      []string      // the subset of Methods that visitors may call
+	Hosts       []string      // host names of the object's site
+	Readers     []string      // origins that may read the object's responses
 	Redact      redact.Names  // masked in addition to the built-in names
-	ErrorPage   string        // the template of errors at its site; empty without one
-	Description string        // of the fields, cut to maxDescription
-	Late        bool          // it says nothing this time, since it took longer to load than it may
+	ErrorPage   string        // error page template of the site; empty if there is none
+	Description string        // taken from Fields and truncated to maxDescription
+	Late        bool          // loading timed out, so all other fields are empty
 }
 
-// Declared loads a script when somebody first asks, in the place of one that runs. One that does not
-// load declares nothing. One that takes too long, maybe since the machine is busy, is loaded again for whoever asks next.
+// Declared returns the declarations of a script. The first call loads the script in a script slot and caches the
+// result. A script that does not load declares nothing. A timeout is not cached, because the machine may just be busy.
 func (o *Manager) Declared(ctx context.Context, s *Script) (*Declared, error) {
 	if d := s.declared.Load(); d != nil {
 		return d, nil
@@ -200,7 +202,7 @@ func (o *Manager) Declared(ctx context.Context, s *Script) (*Declared, error) {
 	return d, nil
 }
 
-// Saved says when the version was saved that an object runs.
+// Saved returns the time at which the running version of an object was saved.
 func (o *Manager) Saved(ctx context.Context, s Served) (time.Time, error) {
 	if t := s.Script.saved.Load(); t != nil {
 		return *t, nil
@@ -213,7 +215,7 @@ func (o *Manager) Saved(ctx context.Context, s Served) (time.Time, error) {
 	return list[0].Time, nil
 }
 
-// description takes the description out of what a script declares. A number is none.
+// description extracts the description from a script's declared fields. It ignores values that are not strings.
 func description(fields []byte) string {
 	var says struct{ Description any }
 	if len(fields) == 0 || json.Unmarshal(fields, &says) != nil {

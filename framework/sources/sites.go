@@ -19,25 +19,25 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// sites says which object visitors find at a host name. A script must run to say which names it has. So the station asks
-// each script that may have some once, when it is put into service, and whoever looks up a name waits for the answers.
+// sites maps host names to objects. A script's host names are known only after it has loaded. Each script that may
+// declare some is therefore resolved once, when it is put into service, and lookups wait for that.
 type sites struct {
 	mu      sync.RWMutex
-	names   map[string][]id.Object // objects that have a name: visitors find the first one
-	all     map[id.Object]*site    // objects in service that may have names
-	unasked map[id.Object]bool     // of all
-	settled chan struct{}          // closed once unasked is empty; nil while it is
-	wake    chan struct{}          // tells resolveSites of something in unasked
-	known   atomic.Bool            // the scripts of the start have been asked: of two with one name, the older has it
-	refused map[string][]string    // files that were refused, since another object has a name of theirs: their paths and names
+	names   map[string][]id.Object // objects that declare each name; visitors reach the first
+	all     map[id.Object]*site    // objects in service that may have host names
+	unasked map[id.Object]bool     // the subset of all that is not resolved yet
+	settled chan struct{}          // closed when unasked becomes empty; nil while it is empty
+	wake    chan struct{}          // wakes resolveSites when unasked grows
+	known   atomic.Bool            // the scripts found at startup are resolved, so the oldest owner of each name is known
+	refused map[string][]string    // host names of the files that were refused because a name is taken, by path
 
-	saving sync.Mutex // held while a script with names is saved; taken before mu
+	saving sync.Mutex // held while a script with host names is saved; taken before mu
 }
 
 type site struct {
-	script *Script   // in service
-	names  []string  // that the last script had that could be asked
-	born   time.Time // when the first version of the object was saved, which is the same on all stations of a cluster
+	script *Script   // the script in service
+	names  []string  // host names of the last script that was resolved
+	born   time.Time // time of the object's first version; the same on all stations of a cluster
 }
 
 func newSites() sites {
@@ -50,14 +50,14 @@ func newSites() sites {
 	}
 }
 
-// settleTime is how long a question waits for the answers of scripts.
+// settleTime is how long a lookup waits for scripts to be resolved.
 const settleTime = 5 * time.Second
 
-// lateTime is when a script is asked again that did not load in time. A variable, since tests have less.
+// lateTime is the delay before retrying a script that did not load in time. Tests shorten it.
 var lateTime = 10 * time.Second
 
-// Site gives the object that visitors find at a host name or an address, which is in lower case and without a port; empty if
-// there is none. Errors: errs.Unavailable if scripts still load.
+// Site returns the object that serves a host name or IP address, or an empty ID if there is none. name must be
+// lowercase and have no port. Site returns errs.Unavailable if scripts are still loading.
 func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
 	s := &o.sites
 	if object := s.find(name); s.known.Load() && s.isResolved(object) {
@@ -70,7 +70,7 @@ func (o *Manager) Site(ctx context.Context, name string) (id.Object, error) {
 	return s.find(name), nil
 }
 
-// isResolved reports whether an object has said which names it has, so that nobody need wait for the scripts of others.
+// isResolved reports whether an object's host names are known, in which case a lookup need not wait for other scripts.
 func (s *sites) isResolved(object id.Object) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -79,7 +79,7 @@ func (s *sites) isResolved(object id.Object) bool {
 
 func (s *sites) find(name string) id.Object {
 	name = strings.TrimSuffix(name, ".")
-	if strings.Contains(name, ":") { // an address of IPv6 can be written in many ways
+	if strings.Contains(name, ":") { // an IPv6 address has many spellings
 		if a, err := netip.ParseAddr(name); err == nil {
 			name = a.Unmap().String()
 		}
@@ -92,7 +92,7 @@ func (s *sites) find(name string) id.Object {
 	return ""
 }
 
-// settle waits until the scripts in service have said which names they have. Errors: errs.Unavailable.
+// settle waits until all scripts in service are resolved. It returns errs.Unavailable on timeout.
 func (s *sites) settle(ctx context.Context) error {
 	s.mu.RLock()
 	settled := s.settled
@@ -106,13 +106,17 @@ func (s *sites) settle(ctx context.Context) error {
 	case <-settled:
 		return nil
 	case <-ctx.Done():
-		return &errs.Error{Kind: errs.Unavailable, RetryAfter: time.Second, Message: "The station is still loading scripts, and one of them may have this host name; try again."}
+		return &errs.Error{
+			Kind:       errs.Unavailable,
+			RetryAfter: time.Second,
+			Message:    "The station is still loading scripts, and one of them may have this host name; try again.",
+		}
 	}
 }
 
-// putSite has the script be asked that an object was put into service with. Until then the object keeps the names that it has.
+// putSite queues an object's new script for resolveSites. The object keeps its current host names until then.
 func (o *Manager) putSite(served Served) {
-	if !o.mentions(served, "host") { // it cannot set object.host
+	if !o.mentions(served, "host") { // the script cannot set object.host
 		o.dropSite(served.Object)
 		return
 	}
@@ -129,11 +133,11 @@ func (o *Manager) putSite(served Served) {
 	}
 	select {
 	case s.wake <- struct{}{}:
-	default: // it has been told
+	default: // a wakeup is already pending
 	}
 }
 
-// dropSite frees the names of an object that has left service, or whose script has none.
+// dropSite releases the host names of an object that has left service, or whose script declares none.
 func (o *Manager) dropSite(object id.Object) {
 	s := &o.sites
 	s.mu.Lock()
@@ -145,7 +149,7 @@ func (o *Manager) dropSite(object id.Object) {
 	}
 }
 
-// asked notes that nobody need wait for an object's script. The caller has the lock.
+// asked marks an object as resolved, so that lookups stop waiting for it. The caller holds s.mu.
 func (s *sites) asked(object id.Object) {
 	delete(s.unasked, object)
 	if len(s.unasked) == 0 && s.settled != nil {
@@ -154,9 +158,9 @@ func (s *sites) asked(object id.Object) {
 	}
 }
 
-// resolveSites asks the scripts that are put into service for their names, until ctx ends.
+// resolveSites resolves the host names of scripts as they are put into service, until ctx is done.
 func (o *Manager) resolveSites(ctx context.Context) {
-	late := map[id.Object]*Script{} // that could not be asked
+	late := map[id.Object]*Script{} // scripts that could not be resolved
 	var retry <-chan time.Time
 	for {
 		if len(late) > 0 && retry == nil {
@@ -176,7 +180,8 @@ func (o *Manager) resolveSites(ctx context.Context) {
 			o.sites.mu.RUnlock()
 		}
 		var mu sync.Mutex
-		_ = forEachParallel(ctx, slices.Collect(maps.Keys(some)), func(ctx context.Context, object id.Object) error { // the error is that of ctx
+		// forEachParallel fails only when ctx is done.
+		_ = forEachParallel(ctx, slices.Collect(maps.Keys(some)), func(ctx context.Context, object id.Object) error {
 			if !o.resolveSite(ctx, object, some[object]) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -187,18 +192,19 @@ func (o *Manager) resolveSites(ctx context.Context) {
 	}
 }
 
-// resolveSite has an object have the names that its script says, and reports whether that could be found out.
+// resolveSite assigns an object the host names that its script declares. It returns false if it must be retried.
 func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Script) bool {
 	names, born, err := o.namesOf(ctx, object, script)
 	s := &o.sites
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.all[object] == nil || s.all[object].script != script || ctx.Err() != nil { // another one is asked
+	if s.all[object] == nil || s.all[object].script != script || ctx.Err() != nil { // superseded, or shutting down
 		return true
 	}
 	if err != nil {
 		if s.unasked[object] {
-			o.Log.Warn("an object has no host name yet, since its script could not be loaded; that is tried again", "object", object, "error", err)
+			o.Log.Warn("an object has no host name yet, since its script could not be loaded; that is tried again",
+				"object", object, "error", err)
 		}
 		s.asked(object)
 		return false
@@ -209,7 +215,7 @@ func (o *Manager) resolveSite(ctx context.Context, object id.Object, script *Scr
 	return true
 }
 
-// namesOf gives the host names that a script has, and when the first version of its object was saved.
+// namesOf returns the host names that a script declares, and the time of its object's first version.
 func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script) (names []string, born time.Time, err error) {
 	d, err := o.Declared(ctx, script)
 	switch {
@@ -224,8 +230,8 @@ func (o *Manager) namesOf(ctx context.Context, object id.Object, script *Script)
 	return d.Hosts, born, err
 }
 
-// setHostNames gives an object the names that its script has. If others have one too, visitors find the oldest object there. The
-// caller has the lock.
+// setHostNames replaces the host names of an object. If several objects declare a name, visitors reach the oldest. The
+// caller holds o.sites.mu.
 func (o *Manager) setHostNames(object id.Object, names []string) {
 	s := &o.sites
 	one := s.all[object]
@@ -238,7 +244,8 @@ func (o *Manager) setHostNames(object id.Object, names []string) {
 		have := append([]id.Object{object}, s.names[name]...)
 		slices.SortFunc(have, func(a, b id.Object) int { return cmp.Or(s.all[a].born.Compare(s.all[b].born), cmp.Compare(a, b)) })
 		if s.names[name] = have; len(have) > 1 {
-			o.Log.Error("several objects have the same name in object.host; visitors find the oldest one", "host", name, "found", have[0], "not_found", have[1:],
+			o.Log.Error("several objects have the same name in object.host; visitors find the oldest one",
+				"host", name, "found", have[0], "not_found", have[1:],
 				"what_to_do", "take the name out of the other scripts")
 		}
 	}
@@ -261,9 +268,9 @@ func (o *Manager) setHostNames(object id.Object, names []string) {
 	}
 }
 
-// claimNames says why a script may not be saved with the names that it has: another object has one. Until the function that it
-// gives is called, no other script with names is saved. A start refuses no name: of two objects that have one, the older keeps
-// it. Errors: errs.Source; errs.Unavailable.
+// claimNames checks that no other object has one of the script's host names, and blocks other saves of scripts with
+// host names until release is called. During startup no name is refused; the older object keeps it. claimNames returns
+// errs.Source if a name is taken, and errs.Unavailable if scripts are still loading.
 func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names []string, fromFile bool) (release func(), err error) {
 	s := &o.sites
 	if len(names) == 0 || !o.watching {
@@ -294,9 +301,9 @@ func (o *Manager) claimNames(ctx context.Context, at location, p *Script, names 
 	return s.saving.Unlock, nil
 }
 
-// freeNames takes names from objects whose files are gone: somebody has renamed the file, and the object leaves service in a moment.
-// So it does where a file has a name no more, and waits for another one: two scripts may swap their names. If a file comes back as it
-// was, so do the names.
+// freeNames releases those names whose owner is about to lose them. Either the owner's file is gone, as after a rename,
+// or its file has dropped the name but was refused because it wants another one, as when two scripts swap names. If the
+// file is restored, the owner gets its names back.
 func (o *Manager) freeNames(at location, names []string) {
 	s := &o.sites
 	free := map[location][]string{}
@@ -310,14 +317,16 @@ func (o *Manager) freeNames(at location, names []string) {
 	for from, names := range free {
 		s.mu.Lock()
 		if one := s.all[from.object]; one != nil {
-			o.setHostNames(from.object, slices.DeleteFunc(slices.Clone(one.names), func(name string) bool { return slices.Contains(names, name) }))
+			o.setHostNames(from.object, slices.DeleteFunc(slices.Clone(one.names), func(name string) bool {
+				return slices.Contains(names, name)
+			}))
 		}
 		s.mu.Unlock()
 		o.Folder.Again(from.path, scriptdir.Quiet)
 	}
 }
 
-// releasedName reports whether a file was refused that has a name no more.
+// releasedName reports whether the file at path was refused and no longer declares name.
 func (s *sites) releasedName(path, name string) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -325,14 +334,14 @@ func (s *sites) releasedName(path, name string) bool {
 	return refused && !slices.Contains(names, name)
 }
 
-// accept notes that a file is refused no more.
+// accept records that a file is no longer refused.
 func (s *sites) accept(path string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.refused, path)
 }
 
-// checkNames says why the script of an archive may make no new object: another one has a name of its.
+// checkNames returns an error if an imported script declares a host name that another object has.
 func (o *Manager) checkNames(p *Script) error {
 	vm, err := p.Load(nil)
 	if err != nil {
@@ -342,7 +351,9 @@ func (o *Manager) checkNames(p *Script) error {
 	names, err := vm.Hosts()
 	for _, name := range names {
 		if other := o.sites.find(name); other != "" {
-			return p.program.HostError("`object.host` has %s, which is a name of the object %s already; delete that object first, or take the name out of its script and export it again", name, other)
+			return p.program.HostError(
+				"`object.host` has %s, which is a name of the object %s already; delete that object first, or take the name out of its script and export it again",
+				name, other)
 		}
 	}
 	return err

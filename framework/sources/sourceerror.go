@@ -19,7 +19,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// refuse leaves the version in service that is, since a text does not load. text is nil if the file cannot be read.
+// refuse reports that a file does not load, and keeps the last good version in service. text is nil if the file cannot
+// be read.
 func (o *Manager) refuse(ctx context.Context, at location, text []byte, info storage.ObjectInfo, why error) error {
 	serving, err := o.serveLastGood(ctx, at, text, info, why)
 	if err != nil {
@@ -35,7 +36,8 @@ func (o *Manager) refuse(ctx context.Context, at location, text []byte, info sto
 	return nil
 }
 
-// reportConflict leaves an edit of an older version alone, unless it never loaded.
+// reportConflict reports an edit of an older version and leaves the file unchanged. A file that does not load is
+// replaced instead.
 func (o *Manager) reportConflict(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) error {
 	if replaced, err := o.replaceBroken(ctx, at, file, info); replaced || err != nil {
 		return err
@@ -44,14 +46,15 @@ func (o *Manager) reportConflict(ctx context.Context, at location, file scriptdi
 	if err != nil {
 		return err
 	}
-	message := fmt.Sprintf("the file is a change of version %d, and the newest is version %d: put that one's changes into the file too and run \"station save %s %s\" where the station was started, or remove the file to have the newest version written",
+	message := fmt.Sprintf(
+		"the file is a change of version %d, and the newest is version %d: put that one's changes into the file too and run \"station save %s %s\" where the station was started, or remove the file to have the newest version written",
 		info.Working, info.Head, at.object, o.Folder.Path(at.path))
 	o.reportError(ctx, at, SourceError{Kind: Conflict, Hash: file.Hash, File: at.path, Serving: serving, Message: message})
 	return nil
 }
 
-// replaceBroken writes the newest version, which did not come from the file, over a text that does not load, and says
-// whether it did.
+// replaceBroken overwrites a file that does not load with the newest version, which was saved elsewhere. It reports
+// whether it did so.
 func (o *Manager) replaceBroken(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo) (bool, error) {
 	if broken, err := o.logBrokenText(ctx, at, file, info.Head); !broken || err != nil {
 		return false, err
@@ -59,8 +62,8 @@ func (o *Manager) replaceBroken(ctx context.Context, at location, file scriptdir
 	return true, o.refresh(ctx, at, &file, info)
 }
 
-// logBrokenText has the object's log keep what its file holds, since a version takes its place. That is done only for a text
-// that does not load. A file in conflict is left alone: somebody may have begun to merge it.
+// logBrokenText copies a file that does not load to the object's log before a version replaces it, and reports whether
+// it did so. It skips a file that is in conflict, because the author may have started to merge it.
 func (o *Manager) logBrokenText(ctx context.Context, at location, file scriptdir.Script, version uint64) (broken bool, err error) {
 	if at.module != "" || o.storedError(at.object).Kind == Conflict {
 		return false, nil
@@ -70,7 +73,7 @@ func (o *Manager) logBrokenText(ctx context.Context, at location, file scriptdir
 	}
 	var text any = string(file.Text)
 	if !utf8.Valid(file.Text) {
-		text = file.Text // which JSON has as Base64
+		text = file.Text // JSON encodes bytes as base64
 	}
 	message := fmt.Sprintf("%s held a text that does not load: version %d takes its place, and this entry keeps it", at.path, version)
 	err = o.logToObject(ctx, at.object, storage.Warning, message, map[string]any{"code": "source_replaced", "path": at.path, "text": text})
@@ -85,8 +88,8 @@ func (o *Manager) logToObject(ctx context.Context, object id.Object, level stora
 	return o.Kernel.AppendLog(ctx, object, level, message, text)
 }
 
-// reportError notes what is wrong with an object's file, and says it once: in the station's log, and in the
-// object's own if that can be stored.
+// reportError records a source error. It logs each error once, to the station's log and, if possible, to the object's
+// log.
 func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
 	t.Time = time.Now().UTC().Truncate(time.Microsecond)
 	o.mu.Lock()
@@ -113,20 +116,23 @@ func (o *Manager) reportError(ctx context.Context, at location, t SourceError) {
 	}
 	text := where + ": " + t.Message
 	if at.module != "" {
-		log(strings.NewReplacer("script", "module", "object", "module").Replace(message), "module", at.module, "path", at.path, "kind", t.Kind, "serving_version", t.Serving, "error", text)
+		log(strings.NewReplacer("script", "module", "object", "module").Replace(message),
+			"module", at.module, "path", at.path, "kind", t.Kind, "serving_version", t.Serving, "error", text)
 		return
 	}
 	log(message, "object", at.object, "path", at.path, "serving_version", t.Serving, "error", text)
 	if t.Kind == Pending {
-		return // there is nothing to write it to
+		return // storage is not available for the object's log
 	}
-	err := o.logToObject(ctx, at.object, storage.Error, text, map[string]any{"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving})
+	err := o.logToObject(ctx, at.object, storage.Error, text, map[string]any{
+		"code": "source_" + string(t.Kind), "path": at.path, "file": t.File, "line": t.Line, "serving_version": t.Serving,
+	})
 	if err != nil {
 		o.Log.Warn("an object's log does not tell what is wrong with its script", "object", at.object, "error", err)
 	}
 }
 
-// clearError says that an object runs what its file holds.
+// clearError clears an object's source error once the object runs the content of its file.
 func (o *Manager) clearError(at location) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -137,22 +143,23 @@ func (o *Manager) clearError(at location) {
 	delete(o.unsure, at.object)
 }
 
-// storedError gives what is wrong with an object's file; without a kind if nothing is.
+// storedError returns the recorded source error of an object. Kind is empty if there is none.
 func (o *Manager) storedError(object id.Object) SourceError {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	return o.sourceErrors[object]
 }
 
-// SourceErrors gives what is wrong with the files of objects and modules. It looks at no file, so it does not know of two for one object.
+// SourceErrors returns the recorded source errors of all objects and modules. Unlike SourceError, it does not detect
+// two files that map to the same object.
 func (o *Manager) SourceErrors() map[id.Object]SourceError {
 	o.mu.RLock()
 	defer o.mu.RUnlock()
 	return maps.Clone(o.sourceErrors)
 }
 
-// SourceError gives what is wrong with an object's file, or that there is another file for the object;
-// without a kind if nothing is.
+// SourceError returns an object's recorded source error, or else an error about a second file that maps to the same
+// object. Kind is empty if there is neither.
 func (o *Manager) SourceError(s Served) SourceError {
 	t := o.storedError(s.Object)
 	if t.Kind != "" {

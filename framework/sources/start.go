@@ -12,15 +12,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// patience is how long the start waits for a storage that died meanwhile.
+// patience is how long to wait for storage to come back after it has died.
 const patience = time.Minute
 
-// startPatience is for how long the start tries objects again that storage fails for, while it answers
-// for others. A variable, since tests have less.
+// startPatience is how long startup retries individual objects for which storage fails. Tests shorten it.
 var startPatience = 5 * time.Second
 
-// Retry repeats f, which may be repeated, while storage is what keeps it from succeeding: the
-// supervisor is starting another one.
+// Retry calls f again while it fails with a transient storage error, which gives the supervisor time to restart
+// storage. f must be idempotent.
 func Retry(ctx context.Context, f func() error) error {
 	return retryUntil(ctx, time.Now().Add(patience), f)
 }
@@ -52,14 +51,14 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Open brings scripts into service, and their files in line with the versions that are stored, as if all files had just
-// changed. An object that is damaged, or of which storage takes no change, keeps no other from serving. An error means
-// that the folder cannot be read, that storage does not list its objects, or that ctx ended.
+// Open puts the scripts into service and reconciles every file with its stored versions. An object that is damaged or
+// cannot be written does not block the others. Open returns an error only if the folder cannot be read, storage cannot
+// list its objects, or ctx is done.
 func (o *Manager) Open(ctx context.Context) error {
 	if err := Retry(ctx, func() (err error) { o.heads, err = o.listHeads(ctx); return err }); err != nil {
 		return err
 	}
-	if r := o.Registry; r != nil && o.Founder && len(r.Sources()) == 0 { // the cluster gets what this station has
+	if r := o.Registry; r != nil && o.Founder && len(r.Sources()) == 0 { // the founder's objects seed the cluster
 		o.Registry = nil
 		defer func() { o.Registry = r }()
 	}
@@ -75,16 +74,16 @@ func (o *Manager) Open(ctx context.Context) error {
 	o.patient = time.Now().Add(startPatience)
 	o.syncChanges(ctx, append(paths, missing...))
 	o.heads, o.patient = nil, time.Time{}
-	o.modules.changed, o.modules.edited = true, true // a station that was killed may not have given objects all modules
+	o.modules.changed, o.modules.edited = true, true // a crash may have interrupted a relink
 	if o.Registry != nil {
-		o.relinkLater() // nothing waits for the registry while the station starts
+		o.relinkLater() // startup must not wait for the registry
 	} else {
 		o.relink(ctx)
 	}
 	return context.Cause(ctx)
 }
 
-// listHeads gives what storage knows of all objects.
+// listHeads returns the storage info of all objects.
 func (o *Manager) listHeads(ctx context.Context) (map[id.Object]storage.ObjectInfo, error) {
 	all := map[id.Object]storage.ObjectInfo{}
 	for q := (storage.ObjectsQuery{Limit: storage.MaxPage}); ; {
@@ -102,7 +101,7 @@ func (o *Manager) listHeads(ctx context.Context) (map[id.Object]storage.ObjectIn
 	}
 }
 
-// info gives what is stored of an object's source. While the station starts that is known of all objects.
+// info returns the storage info of an object. During startup it uses the preloaded heads.
 func (o *Manager) info(ctx context.Context, object id.Object) (info storage.ObjectInfo, err error) {
 	if o.heads != nil {
 		info = o.heads[object]
@@ -113,8 +112,8 @@ func (o *Manager) info(ctx context.Context, object id.Object) (info storage.Obje
 	return info, err
 }
 
-// missing gives where the scripts of objects are to be written that have none. In a cluster these are all that it knows and
-// that nobody has removed.
+// missing returns the paths of the script files that must be restored. In a cluster, this includes every object in the
+// registry that has no file and was not removed.
 func (o *Manager) missing(ctx context.Context, paths []string) (missing []string, err error) {
 	there := map[id.Object]bool{}
 	for _, path := range paths {
@@ -142,11 +141,11 @@ func (o *Manager) missing(ctx context.Context, paths []string) (missing []string
 	return missing, nil
 }
 
-// readFrom is how the message of a version begins that was made of a script, before its path.
+// readFrom starts the message of a version that was read from a file. The path follows it.
 const readFrom = "Read from "
 
-// oldPath is where the script of an object is written that has no file: in the folder in which it had
-// one, here or on the station that it was exported from.
+// oldPath returns the path for an object that has no file. If the version messages show where its file was, on this
+// station or on the one that exported it, oldPath returns that path.
 func (o *Manager) oldPath(ctx context.Context, object id.Object) (string, error) {
 	list, err := o.Store.Versions(ctx, storage.VersionsQuery{Object: object, Limit: storage.MaxPage})
 	for _, v := range list {

@@ -4,18 +4,18 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Publication is a source that an object shall run.
+// Publication is a request to save a new source for an object.
 type Publication struct {
-	Object  id.Object // one that does not exist is made
-	Path    string    // of the script of a new object, below the scripts folder; empty: ID.lua
+	Object  id.Object // created if it does not exist
+	Path    string    // script path of a new object, relative to the scripts folder; defaults to ID.lua
 	Text    []byte
-	Files   map[string]string // texts that it embeds from its own folder, by their names there; others stay as they are
-	IfMatch string            // hash of the newest version, of which Text is a change; empty: of whatever that is
-	Author  string            // up to MaxAuthor bytes of UTF-8; empty where unknown
-	Message string            // up to MaxMessage bytes of UTF-8: what was changed, and why
+	Files   map[string]string // embedded files to replace, by name within the script's own folder
+	IfMatch string            // hash that the newest version must have; empty for an unconditional save
+	Author  string            // up to MaxAuthor bytes of UTF-8; empty if unknown
+	Message string            // up to MaxMessage bytes of UTF-8 that describe the change
 }
 
-// The most bytes of what a version says of itself.
+// Size limits, in bytes, for the author and message of a version.
 const (
 	MaxAuthor  = 256
 	MaxMessage = 4096
@@ -25,14 +25,14 @@ const (
 type Published struct {
 	Version uint64
 	Hash    string // SHA-256 of the text, 64 hex digits
-	Minted  bool   // it is new; else the newest version had this text already
+	Minted  bool   // a version was created; false if the newest version already had this text
 }
 
-// Imported is what an import has made. Modules are named by their paths below the scripts folder.
+// Imported is the result of an import. Modules are identified by their paths relative to the scripts folder.
 type Imported struct {
 	Published
-	Added     []string // modules that the station lacked, and now has
-	Different []string // modules of the station, which are not the same in the archive
-	Jobs      int      // that wait until people resume them
-	Schedules int      // the same
+	Added     []string // modules that the import added to the station
+	Different []string // modules whose text differs between the station and the archive
+	Jobs      int      // number of jobs paused until an operator resumes them
+	Schedules int      // number of schedules paused in the same way
 }

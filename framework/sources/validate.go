@@ -12,40 +12,38 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// maxNumber is the highest number that an archive may name: of a sequence, a version,
-// a boot and so on. JSON holds numbers up to twice of it, so that as many may follow.
+// maxNumber is the highest sequence, version, boot or other number that an archive may contain. It is half of the
+// largest integer that JSON represents exactly, which leaves as many numbers for later use.
 const maxNumber = 1 << 52
 
-// maxBootAhead is how far the boots of this station that an archive names may be ahead
-// of its present one: the next boot, which every entry of every object has in its id,
-// follows them, and all archives that are made later have to be good ones. Boots of a cluster's stations are
-// the time, see dispatch.New: about 2^47.
+// maxBootAhead limits how far an archive's boot numbers for this station may exceed its current one. The station's next
+// boot number must follow them and becomes part of every log entry ID, and later archives must still be valid. In a
+// cluster, boot numbers are derived from the time and are about 2^47; see kernel.New.
 const maxBootAhead = 1 << 48
 
-// maxYear is the last year that the stamps of an archive may be of. A station whose clock was wrong writes any stamp
-// that a clock can have, and all of them are taken. A change must be able to follow each of them, though.
+// maxYear is the latest year allowed in an archive's timestamps. It is generous because a station with a wrong clock
+// may have written any time, but a later timestamp must still be possible.
 const maxYear = 9999
 
-// validator is the archive.Sink that finds out whether a station can have the object
-// of an archive. It keeps nothing of it.
+// validator is an archive.Sink that checks whether this station can import an archive. It discards the data.
 type validator struct {
 	o      *Manager
 	object id.Object
-	boot   uint64        // the present one of this station
-	after  archive.After // from where the object goes on; the zero value if there was none of its id
+	boot   uint64        // this station's current boot number
+	after  archive.After // where the object continues; zero if its ID was never used
 
-	modules   []archivedModule // of the archive
-	linked    luahost.Modules  // with which the script loads
-	lacking   []archivedModule // of modules, those that the object needs and this station does not have
-	added     []archivedModule // of lacking, those that were saved
-	different []string         // paths of modules that this station has with another text
+	modules   []archivedModule // modules in the archive
+	linked    luahost.Modules  // modules that the script is linked with
+	lacking   []archivedModule // the subset of modules that the object needs and the station lacks
+	added     []archivedModule // the subset of lacking that was saved
+	different []string         // paths of modules whose text differs on this station
 
 	header archive.Header
 	last   uint64 // number of the last version
-	state  int    // bytes, see dispatch.StateSize
-	gone   int    // bytes of keys that were deleted
-	bytes  int64  // of files
-	count  int    // of files
+	state  int    // size of the state in bytes; see kernel.StateSize
+	gone   int    // size of the tombstones in bytes
+	bytes  int64  // total size of the files
+	count  int    // number of files
 }
 
 var _ archive.Sink = (*validator)(nil)
@@ -58,7 +56,7 @@ func importTooLarge(format string, args ...any) error {
 	return errs.New(errs.TooLarge, "import_too_large", format, args...)
 }
 
-// check is what storage would say of a commit with that in it.
+// check validates the content of c as storage would.
 func (e *validator) check(c storage.Commit) error {
 	c.Object, c.Incarnation, c.Sequence, c.Stamp = e.object, 1, 1, hlc.Stamp{Time: 1, Station: "s"}
 	return storage.CheckCommit(&c)
@@ -73,7 +71,7 @@ func numbers(what string, list ...uint64) error {
 	return nil
 }
 
-// checkStamp says why no change could follow one.
+// checkStamp returns an error if a timestamp is too far in the future for a later change to follow it.
 func checkStamp(s hlc.Stamp, what, name string) error {
 	if year := s.Time.Wall().Year(); year > maxYear {
 		return badArchive("The %s %q was changed in the year %d; the last one that a station takes is %d.", what, name, year, maxYear)
@@ -100,7 +98,7 @@ func (e *validator) State(c storage.StateChange) error {
 		return importTooLarge("The value of the key %q has %d bytes; a value may have %d.", c.Key, len(c.Value), limit)
 	}
 	size := &e.state
-	if c.Deleted { // it is no state, but whoever loads the object reads it
+	if c.Deleted { // a tombstone is not state, but loading the object reads it
 		size = &e.gone
 	}
 	*size += kernel.StateSize(len(c.Key), len(c.Value))
@@ -146,7 +144,7 @@ func (e *validator) File(f storage.File, content io.Reader) error {
 	case e.count > l.FileCount:
 		return importTooLarge("An object may have %d files.", l.FileCount)
 	}
-	_, err := io.Copy(io.Discard, content) // all of it, which is when it is known to be whole
+	_, err := io.Copy(io.Discard, content) // the content is verified only when read to the end
 	return err
 }
 
@@ -155,7 +153,9 @@ func (e *validator) Entry(entry storage.Entry) error {
 		return err
 	}
 	if limit := e.boot + maxBootAhead; entry.ID.Station == e.o.Kernel.Station && entry.ID.Boot > limit {
-		return badArchive("The archive names the boot %d of this station, which is at its boot %d; the highest that it can go on from is %d.", entry.ID.Boot, e.boot, limit)
+		return badArchive(
+			"The archive names the boot %d of this station, which is at its boot %d; the highest that it can go on from is %d.",
+			entry.ID.Boot, e.boot, limit)
 	}
 	if limit := e.o.Kernel.Limits.Staged; len(entry.Message)+len(entry.Fields) > limit {
 		return importTooLarge("The log entry %s is larger than %d bytes.", entry.ID, limit)
@@ -163,7 +163,7 @@ func (e *validator) Entry(entry storage.Entry) error {
 	return e.check(storage.Commit{Entries: []storage.Entry{entry}})
 }
 
-// finish says whether what has come is an object.
+// finish checks that the archive contained its newest version.
 func (e *validator) finish() error {
 	if e.last != e.header.Head {
 		return badArchive("The newest version of the archive is %d, and its source ends with version %d.", e.header.Head, e.last)

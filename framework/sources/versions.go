@@ -19,7 +19,7 @@ import (
 func (o *Manager) Source(object id.Object) (model.Source, map[string]string, error) {
 	s, err := o.Lookup(object)
 	if err == nil {
-		err = s.OutOfService() // no text would read as an empty one
+		err = s.OutOfService() // a missing text must not look like an empty script
 	}
 	if err != nil {
 		return model.Source{}, nil, err
@@ -77,7 +77,7 @@ func (o *Manager) Diff(ctx context.Context, object id.Object, oldest, newest uin
 		if err != nil {
 			return nil, err
 		}
-		if len(last) > 0 { // without one the oldest is not there either
+		if len(last) > 0 { // otherwise reading the oldest version fails below
 			newest = last[0].Number
 		}
 	}

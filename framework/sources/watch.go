@@ -20,12 +20,11 @@ import (
 )
 
 const (
-	loaders    = 32          // objects that are brought into service at once
-	retryPause = time.Second // before an edit is tried again that storage or the cluster did not take
+	loaders    = 32          // number of objects that are put into service concurrently
+	retryPause = time.Second // delay before retrying an edit that storage or the cluster did not accept
 )
 
-// Watch keeps objects in line with their files, and with the registry of a cluster, until the function
-// that it gives is called.
+// Watch keeps the objects in sync with their files and with the cluster's registry until end is called.
 func (o *Manager) Watch(ctx context.Context) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var all sync.WaitGroup
@@ -35,7 +34,7 @@ func (o *Manager) Watch(ctx context.Context) (end func()) {
 			all.Go(func() { o.syncChanges(ctx, paths); o.relink(ctx) })
 		})
 	})
-	asking, stopAsking := context.WithCancel(context.WithoutCancel(ctx)) // calls go on after ctx, and need names
+	asking, stopAsking := context.WithCancel(context.WithoutCancel(ctx)) // calls outlive ctx and still need host names
 	all.Go(func() { o.resolveSites(asking) })
 	if o.Registry != nil {
 		all.Go(func() { o.follow(ctx) })
@@ -48,8 +47,8 @@ func (o *Manager) Watch(ctx context.Context) (end func()) {
 	}
 }
 
-// syncChanges brings objects in line with files that have changed together. Modules come first, so that no
-// new script runs with an old one. Then come the scripts, and last what was removed: a script may have moved.
+// syncChanges reconciles files that changed together. Modules come first, so that no new script runs with an old
+// module. Removed files come last, because a script may have moved.
 func (o *Manager) syncChanges(ctx context.Context, paths []string) {
 	var modules, gone []string
 	scripts := map[id.Object][]string{}
@@ -70,7 +69,8 @@ func (o *Manager) syncChanges(ctx context.Context, paths []string) {
 	for _, path := range o.inOrder(modules) {
 		o.changed(ctx, path)
 	}
-	_ = forEachParallel(ctx, slices.Collect(maps.Keys(scripts)), func(ctx context.Context, object id.Object) error { // the error is that of ctx
+	// forEachParallel fails only when ctx is done.
+	_ = forEachParallel(ctx, slices.Collect(maps.Keys(scripts)), func(ctx context.Context, object id.Object) error {
 		for _, path := range o.sortTwins(ctx, object, scripts[object]) {
 			o.changed(ctx, path)
 		}
@@ -79,14 +79,14 @@ func (o *Manager) syncChanges(ctx context.Context, paths []string) {
 	_ = forEachParallel(ctx, gone, func(ctx context.Context, path string) error { o.changed(ctx, path); return nil })
 }
 
-// sortTwins puts the script first that an object keeps if there are several: the one that holds its newest version,
-// else the one that this was read from.
+// sortTwins sorts scripts that map to the same object, so that the one to keep is first: the one that holds the newest
+// version, or else the one at the object's previous path.
 func (o *Manager) sortTwins(ctx context.Context, object id.Object, paths []string) []string {
 	if len(paths) < 2 {
 		return paths
 	}
-	info, _ := o.info(ctx, object)   // without it the first one has the object,
-	old, _ := o.oldPath(ctx, object) // if storage takes it
+	info, _ := o.info(ctx, object)   // if storage fails, the first path gets the object,
+	old, _ := o.oldPath(ctx, object) // provided that storage then accepts it
 	rank := func(path string) int {
 		switch s, _ := o.Folder.Read(path); {
 		case s.Hash != "" && s.Hash == info.Hash:
@@ -100,7 +100,7 @@ func (o *Manager) sortTwins(ctx context.Context, object id.Object, paths []strin
 	return paths
 }
 
-// forEachParallel does something for all, some of them at a time.
+// forEachParallel calls do for each element, with at most loaders calls at a time. It returns the first error.
 func forEachParallel[T any](ctx context.Context, all []T, do func(context.Context, T) error) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(loaders)
@@ -115,7 +115,7 @@ func forEachParallel[T any](ctx context.Context, all []T, do func(context.Contex
 	return g.Wait()
 }
 
-// inOrder puts modules behind those of them that they require.
+// inOrder sorts module paths so that each module follows the modules that it requires.
 func (o *Manager) inOrder(paths []string) (sorted []string) {
 	if len(paths) < 2 {
 		return paths
@@ -123,7 +123,7 @@ func (o *Manager) inOrder(paths []string) (sorted []string) {
 	requires := map[string][]string{}
 	for _, path := range paths {
 		requires[path] = nil
-		if s, err := o.Folder.Read(path); err == nil { // else changed says why
+		if s, err := o.Folder.Read(path); err == nil { // changed reports read errors
 			if p, err := luahost.Compile(s.Text); err == nil {
 				requires[path] = p.Requires()
 			}
@@ -147,7 +147,7 @@ func (o *Manager) inOrder(paths []string) (sorted []string) {
 	return sorted
 }
 
-// changed brings an object in line with its file as that is now, after the texts that it embeds from lib/.
+// changed reconciles an object with the current content of its file, after loading the files that it embeds from lib/.
 func (o *Manager) changed(ctx context.Context, path string) {
 	if lacking := o.changedWith(ctx, path, false); len(lacking) > 0 {
 		o.loadSharedTexts(ctx, lacking)
@@ -155,8 +155,8 @@ func (o *Manager) changed(ctx context.Context, path string) {
 	}
 }
 
-// changedWith is changed. Unless all texts that the file embeds have been looked at, it gives those that are to be, and does
-// nothing: whoever changes a module must hold no lock.
+// changedWith does the work of changed. If all is false and the file embeds files from lib/ that are not in service, it
+// only returns their paths: loading a module requires that no lock is held.
 func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacking []string) {
 	object, module, _ := scriptdir.Name(path)
 	at := location{object, module, path}
@@ -188,7 +188,7 @@ func (o *Manager) changedWith(ctx context.Context, path string, all bool) (lacki
 	return nil
 }
 
-// syncScript brings an object in line with what was read of its file, or with an error.
+// syncScript reconciles an object with the result of reading its file. unread is the read error.
 func (o *Manager) syncScript(ctx context.Context, at location, file scriptdir.Script, unread error, info storage.ObjectInfo) error {
 	_, unknown := o.Lookup(at.object)
 	switch {
@@ -196,21 +196,21 @@ func (o *Manager) syncScript(ctx context.Context, at location, file scriptdir.Sc
 		return o.reconcile(ctx, at, &file, info)
 	case errors.Is(unread, fs.ErrNotExist):
 		return o.reconcile(ctx, at, nil, info)
-	case errors.Is(unread, scriptdir.ErrChanging): // it is told again
+	case errors.Is(unread, scriptdir.ErrChanging): // the watcher will report the file again
 		if info.Hash == "" {
 			return nil
 		}
 		_, err := o.serveLastGood(ctx, at, nil, info, unread)
 		return err
-	case unknown != nil && info.Hash == "" && at.module == "": // whoever names a module learns what is wrong
+	case unknown != nil && info.Hash == "" && at.module == "": // a module goes on to refuse, so that its users see the error
 		o.Log.Warn("script is left out", "path", at.path, "error", unread)
 		return nil
 	}
 	return o.refuse(ctx, at, nil, info, errs.New(errs.Source, "", "the file cannot be read: %v", unread))
 }
 
-// reportSyncError notes why an object is not in line with its file. The newest version that is stored serves if
-// it can; else the object is listed, and answers that it is out of service.
+// reportSyncError records why an object could not be reconciled. The newest stored version is served if possible;
+// otherwise the object is listed as out of service.
 func (o *Manager) reportSyncError(ctx context.Context, at location, file scriptdir.Script, info storage.ObjectInfo, why error) {
 	serving, err := o.serveLastGood(ctx, at, nil, info, why)
 	if err != nil {
@@ -219,8 +219,9 @@ func (o *Manager) reportSyncError(ctx context.Context, at location, file scriptd
 	o.reportError(ctx, at, SourceError{Kind: Pending, File: at.path, Message: why.Error(), Hash: file.Hash, Serving: serving})
 }
 
-// claim gives an object to the script of a path, unless there is the one that it has. If that goes,
-// another one that waited has its turn.
+// claim reports whether the file at the location may define its object, which it may not while the object's current
+// file is another one that still exists. When a file is removed, claim has the other files for the same ID checked
+// again.
 func (o *Manager) claim(at location, there bool) bool {
 	owner := o.PathOf(at.object)
 	if owner != "" && owner != at.path && (!there || o.Folder.Has(owner)) {

@@ -8,14 +8,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// exchange has two files of one folder change places at once. It is
-// errors.ErrUnsupported where the file system cannot do that.
+// exchange atomically swaps two files in the same folder. It returns errors.ErrUnsupported if the file system cannot.
 func exchange(root *os.Root, one, other string) error {
 	dir, err := root.Open(path.Dir(one))
 	if err != nil {
 		return err
 	}
-	defer dir.Close() //nolint:errcheck // nothing was written by it
+	defer dir.Close() //nolint:errcheck // read-only
 	fd := int(dir.Fd())
 	err = unix.Renameat2(fd, path.Base(one), fd, path.Base(other), unix.RENAME_EXCHANGE)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOSYS) {

@@ -7,5 +7,5 @@ import (
 	"os"
 )
 
-// exchange is for Linux alone.
+// exchange is supported only on Linux.
 func exchange(*os.Root, string, string) error { return errors.ErrUnsupported }

@@ -15,26 +15,26 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Listing is what there is below a scripts folder, for those who work on scripts without a station.
+// Listing is the content of a scripts folder, for tools that run without a station.
 type Listing struct {
 	Scripts []Script  // sorted by id
-	Modules []Script  // of the whole folder, also where a part of it is listed; texts that all scripts share too
-	Skipped []Skipped // cannot be objects
+	Modules []Script  // all modules and shared embedded files, even if only part of the folder is listed
+	Skipped []Skipped // files that cannot be objects
 }
 
-// Skipped is a script that cannot be an object, and why: Twice, if another script has its id.
+// Skipped is a script that cannot be an object. Err is a Twice if another script has the same ID.
 type Skipped struct {
 	Path string
 	Err  error
 }
 
-// List reads all scripts below a folder, and texts in lib/ that another script embeds.
+// List reads all scripts in a folder and the files in lib/ that they embed. embedded names more files in lib/ to read.
 func List(folder string, embedded ...string) (l Listing, err error) {
 	root, err := openRoot(folder)
 	if err != nil {
 		return l, err
 	}
-	defer root.Close() //nolint:errcheck // it was only read
+	defer root.Close() //nolint:errcheck // read-only
 	seen, shared := map[id.Object]string{}, map[string]bool{}
 	for _, path := range embedded {
 		shared[path] = true
@@ -80,7 +80,7 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 		if other, twice := seen[s.Object]; err == nil && twice {
 			err = Twice{s.Object, path, other}
 		}
-		if errors.Is(err, fs.ErrNotExist) { // the script says so
+		if errors.Is(err, fs.ErrNotExist) { // the script that embeds it reports the error
 			continue
 		}
 		if err != nil {
@@ -94,10 +94,11 @@ func List(folder string, embedded ...string) (l Listing, err error) {
 	return l, nil
 }
 
-// Find reads the scripts that a path names, and gives the folder that their paths begin in. A path within the scripts
-// folder, or an empty one for all of it, names a part of the station's objects: a script's id is the one that the
-// station gives it. Another path is a scripts folder of its own, or a single script in one if that has a lib/. Any other script
-// runs with the modules of the scripts folder, as if it were saved to the station.
+// Find reads the scripts at path, and returns the folder to which their paths are relative.
+//
+// A path inside the scripts folder selects part of it, and an empty path selects all of it; scripts then have the same
+// IDs as on the station. Any other directory is treated as a scripts folder of its own, and so is the directory of a
+// single script if it has a lib/. Any other script uses the modules of folder, as if it were saved to the station.
 func Find(folder, path string) (Listing, string, error) {
 	if path == "" {
 		l, err := List(folder)
@@ -135,13 +136,13 @@ func isFolder(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// draft is Find for a script that may become any object.
+// draft implements Find for a script outside any scripts folder, which could become any object.
 func draft(folder, file string) (Listing, string, error) {
 	root, err := os.OpenRoot(filepath.Dir(file))
 	if err != nil {
 		return Listing{}, "", err
 	}
-	defer root.Close() //nolint:errcheck // it was only read
+	defer root.Close() //nolint:errcheck // read-only
 	name := filepath.Base(file)
 	text, _, err := readText(root, name)
 	if err != nil {
@@ -153,7 +154,7 @@ func draft(folder, file string) (Listing, string, error) {
 	if s.Object, _, err = Name(name); err != nil {
 		s.Object = "draft"
 	}
-	if s.Path, err = filepath.Rel(folder, file); err != nil { // one of them is absolute
+	if s.Path, err = filepath.Rel(folder, file); err != nil { // one of the paths is absolute
 		folder, err1 := filepath.Abs(folder)
 		file, err2 := filepath.Abs(file)
 		if err := errors.Join(err1, err2); err != nil {
@@ -170,7 +171,7 @@ func draft(folder, file string) (Listing, string, error) {
 	return l, folder, err
 }
 
-// below gives the path of a file or folder below a folder, with slashes.
+// below returns the slash-separated path relative to folder, and reports whether path is inside folder.
 func below(folder, path string) (string, bool) {
 	f, err1 := resolve(folder)
 	p, err2 := resolve(path)
@@ -192,7 +193,7 @@ func resolve(path string) (string, error) {
 	return filepath.EvalSymlinks(abs)
 }
 
-// part gives what lies at or below a path; a script of an id that another one has belongs to both of their places.
+// part returns the entries at or below path. A duplicate ID is included if either of its two files is.
 func (l Listing) part(path string) Listing {
 	outside := func(p string) bool { return path != "." && p != path && !strings.HasPrefix(p, path+"/") }
 	l.Scripts = slices.DeleteFunc(l.Scripts, func(s Script) bool { return outside(s.Path) })

@@ -17,14 +17,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ErrChanging says that a file is not what it was when it was last told, or
-// that it is empty: somebody is writing it, and it is told again once it rests.
+// ErrChanging means that a file is empty or has changed since it was last reported. The file is being written, and
+// Watch reports it again once it has settled.
 var ErrChanging = errors.New("the file is being written")
 
-// ErrNotReplaced says that a file was left alone, since it holds another text than the one that was to be replaced.
+// ErrNotReplaced means that a file was left unchanged because it does not have the expected content.
 var ErrNotReplaced = errors.New("the file holds another text")
 
-// stamp is what tells a file from an earlier state of it without reading it; zero where there is no file.
+// stamp is the metadata that shows whether a file has changed, without reading it. It is zero for a missing file.
 type stamp struct{ info fs.FileInfo }
 
 func (s stamp) equal(t stamp) bool {
@@ -35,39 +35,39 @@ func (s stamp) equal(t stamp) bool {
 		s.info.Mode() == t.info.Mode() && os.SameFile(s.info, t.info)
 }
 
-// Folder is a scripts folder whose scripts are watched, read and replaced one by one. No
-// path, and no link, leads out of it. Its methods are safe for concurrent use.
+// Folder watches, reads and replaces the scripts in a scripts folder. Neither paths nor symbolic links can escape the
+// folder. It is safe for concurrent use.
 type Folder struct {
 	path  string
 	log   *slog.Logger
-	wake  chan struct{}             // has Watch look at all files
-	pause time.Duration             // the least between two looks of Watch that nobody asked for
-	add   func(folder string) error // has the system tell of changes in it
+	wake  chan struct{}             // makes Watch scan all files
+	pause time.Duration             // minimum interval between periodic scans
+	add   func(folder string) error // subscribes to file system events for a folder
 
 	mu      sync.Mutex
 	root    *os.Root
-	watched bool             // see Watch
-	files   map[string]*file // scripts, removed ones until they are told; and texts that are embedded
+	watched bool             // Watch has started
+	files   map[string]*file // scripts and embedded files; a removed script stays until it is reported
 }
 
-// file is what is known of a script's file.
+// file is the watch state of a script or embedded file.
 type file struct {
-	now   stamp     // as the last look found it
-	since time.Time // when it was first found like that
-	told  stamp     // as it was when it was told, which is how it may be read
-	again time.Time // when to tell it once more, if it does not change; zero for never
+	now   stamp     // stamp at the last scan
+	since time.Time // when that stamp was first seen
+	told  stamp     // stamp when last reported; Read accepts only this one
+	again time.Time // when to report the file again if it does not change; zero for never
 	old   bool      // see Untouched
 
-	texts  []string // of a script: files that it embeds from its own folder
-	owners []string // of such a file: the scripts, which are told in its place
+	texts  []string // for a script, the files that it embeds from its own folder
+	owners []string // for an embedded file, the scripts to report when it changes
 }
 
-// changed reports whether there is something to be told. An empty file is being written.
+// changed reports whether the file has an unreported change. An empty file is still being written and does not count.
 func (s *file) changed() bool {
 	return !s.now.equal(s.told) && (s.now.info == nil || s.now.info.Size() > 0)
 }
 
-// OpenFolder opens a scripts folder. Close it.
+// OpenFolder opens a scripts folder. The caller must close it.
 func OpenFolder(folder string, log *slog.Logger) (*Folder, error) {
 	root, err := openRoot(folder)
 	if err != nil {
@@ -79,10 +79,10 @@ func OpenFolder(folder string, log *slog.Logger) (*Folder, error) {
 	}, nil
 }
 
-// Path gives the path of a script for people, who are where the station was started.
+// Path returns the path of a script for use in messages, as seen from the station's working directory.
 func (f *Folder) Path(name string) string { return filepath.Join(f.path, name) }
 
-// Close gives the folder back. No method may be called after it.
+// Close closes the folder. No method may be called afterward.
 func (f *Folder) Close() error { return f.opened().Close() }
 
 func (f *Folder) opened() *os.Root {
@@ -91,8 +91,8 @@ func (f *Folder) opened() *os.Root {
 	return f.root
 }
 
-// reopen follows the folder's path if another folder stands there by now, and says so. What is being done in the old
-// one ends there; it is closed when nothing holds it.
+// reopen opens the folder's path again if the directory was replaced, and reports whether it was. Operations in
+// progress finish in the old directory, which is closed once it is no longer referenced.
 func (f *Folder) reopen() (another bool, err error) {
 	at, err := os.Stat(f.path)
 	if err != nil {
@@ -111,7 +111,7 @@ func (f *Folder) reopen() (another bool, err error) {
 	return true, nil
 }
 
-// file gives what is known of a file, which may be nothing yet. The caller has the lock.
+// file returns the watch state of a file, creating it if necessary. The caller holds f.mu.
 func (f *Folder) file(name string) *file {
 	s := f.files[name]
 	if s == nil {
@@ -121,7 +121,7 @@ func (f *Folder) file(name string) *file {
 	return s
 }
 
-// stat gives a file's stamp; zero where there is none. A link counts as what it leads to.
+// stat returns a file's stamp, or zero if the file is missing. It follows symbolic links.
 func (f *Folder) stat(name string) (stamp, error) {
 	info, err := f.opened().Stat(name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -130,13 +130,14 @@ func (f *Folder) stat(name string) (stamp, error) {
 	return stamp{info}, err
 }
 
-// Has reports whether there is a file of that path.
+// Has reports whether a file exists. It also returns true if that cannot be determined.
 func (f *Folder) Has(name string) bool {
 	s, err := f.stat(name)
 	return err != nil || s.info != nil
 }
 
-// All gives the paths of all scripts, to be read at once. If one was written right before, it waits for Quiet.
+// All returns the paths of all scripts, which the caller may read immediately. If a script was just written, All first
+// waits for up to Quiet.
 func (f *Folder) All() ([]string, error) {
 	f.sweep()
 	err := f.scan()
@@ -159,16 +160,16 @@ func (f *Folder) All() ([]string, error) {
 	return all, nil
 }
 
-// Leave has Untouched report a script until somebody writes it.
+// Leave marks a script as untouched until it is written again.
 func (f *Folder) Leave(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.file(name).old = true
 }
 
-// Untouched reports whether a script and its texts are, or are missing, without anybody having written or removed them: they
-// were like that at All or Leave, another folder has come into the place of the one before, or all scripts are missing, as
-// where a disk is not mounted.
+// Untouched reports whether the current state of a script and its embedded files, present or missing, did not come from
+// an edit or removal. That is the case if they are unchanged since All or Leave, if the whole folder was replaced, or
+// if all scripts are missing, as when a disk is not mounted.
 func (f *Folder) Untouched(name string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -176,7 +177,7 @@ func (f *Folder) Untouched(name string) bool {
 	return s != nil && s.old && !slices.ContainsFunc(s.texts, func(t string) bool { return !f.files[t].old })
 }
 
-// Forget drops what is known of a script that is missing and that nobody will write again.
+// Forget drops the watch state of a missing script that will not be restored.
 func (f *Folder) Forget(name string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -185,7 +186,8 @@ func (f *Folder) Forget(name string) {
 	}
 }
 
-// settleDelay is for how long a script has yet to be left alone. A write in the future says nothing.
+// settleDelay returns the time until all scripts have been unchanged for Quiet. It ignores modification times in the
+// future.
 func (f *Folder) settleDelay() (wait time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -197,13 +199,13 @@ func (f *Folder) settleDelay() (wait time.Duration) {
 	return wait
 }
 
-// Twin is one of several scripts that would be the same object.
+// Twin is one of several scripts that map to the same object.
 type Twin struct {
 	Path    string
 	Changed time.Time
 }
 
-// Twins gives all scripts that would be an object.
+// Twins returns all scripts that map to an object, sorted by path.
 func (f *Folder) Twins(object id.Object) (all []Twin) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -216,8 +218,8 @@ func (f *Folder) Twins(object id.Object) (all []Twin) {
 	return all
 }
 
-// Read gives the script of a path with its texts, whole and as they were when they were told. Errors: fs.ErrNotExist where
-// there is none; ErrChanging; any other is why the file is no script.
+// Read returns a script with its embedded files, as they were when last reported. It returns fs.ErrNotExist if the
+// script is missing and ErrChanging if a file is being written. Any other error means that the file cannot be a script.
 func (f *Folder) Read(name string) (Script, error) {
 	if isText(name) {
 		f.await(name, nil, []string{name}, false)

@@ -13,11 +13,12 @@ import (
 	"github.com/dbbasic/station/framework/luahost/compile"
 )
 
-// Replace puts another source into the place of a script's file, and of the texts that it embeds from its own folder. Each
-// is replaced by a rename: who reads it sees the old text or the new one, and so does a station that is started after the
-// power failed. A file keeps its mode. old is the source that is replaced, and nil means that there is no script: a file
-// that holds another text by now is left alone, which is ErrNotReplaced. A link is left alone as well. What was written may
-// be read at once.
+// Replace replaces a script and the files that it embeds from its own folder. Each file is replaced by an atomic
+// rename, so it has either the old or the new content, even after a power failure. File modes are preserved, and
+// symbolic links are not replaced. Read accepts the new files immediately.
+//
+// old is the expected current source, or nil if the script must not exist. If a file has different content, Replace
+// leaves it unchanged and returns ErrNotReplaced.
 func (f *Folder) Replace(name string, old, text []byte) error {
 	if _, _, err := Name(name); err != nil {
 		return err
@@ -25,7 +26,7 @@ func (f *Folder) Replace(name string, old, text []byte) error {
 	return f.replaceAll(name, old, text)
 }
 
-// Change is a script's file that was replaced. The old one lies beside it until Keep or Undo is called.
+// Change is the replacement of a script file. The old file is kept beside it until Keep or Undo is called.
 type Change struct {
 	f         *Folder
 	root      *os.Root
@@ -34,10 +35,10 @@ type Change struct {
 	mode      fs.FileMode
 }
 
-// errSeveral says that Change would have to replace several files, of which a crash could leave some as they were.
+// errSeveral means that Change would have to replace several files, which is not atomic across a crash.
 var errSeveral = errors.New("a text that the script embeds has changed too")
 
-// Change does what Replace does, and can be undone. It replaces one file alone.
+// Change is like Replace, but can be undone. It fails if an embedded file would change too.
 func (f *Folder) Change(name string, old, text []byte) (*Change, error) {
 	if _, _, err := Name(name); err != nil {
 		return nil, err
@@ -79,7 +80,8 @@ func (f *Folder) change(name string, old, text []byte) (*Change, error) {
 // Keep removes the old file.
 func (c *Change) Keep() error { return remove(c.root, draftOf(c.name)) }
 
-// Undo puts the old file back, for which the disk needs no room. If somebody has written the script meanwhile, that stays.
+// Undo restores the old file, which needs no free disk space. If the script was edited in the meantime, the edit is
+// kept.
 func (c *Change) Undo() error {
 	var err error
 	if c.old == nil {
@@ -106,8 +108,8 @@ func (c *Change) restore() error {
 	return syncFolder(c.root, path.Dir(c.name))
 }
 
-// replaceWithStaged puts the file that lies aside into the place of one that holds a text. It may be read at once: nobody need rest
-// after what is whole.
+// replaceWithStaged replaces a file whose content is old with its staged file. The new file is complete, so Read
+// accepts it without waiting for Quiet.
 func (f *Folder) replaceWithStaged(root *os.Root, name string, old []byte) error {
 	staged := draftOf(name)
 	info, err := root.Lstat(staged)
@@ -126,13 +128,13 @@ func (f *Folder) replaceWithStaged(root *os.Root, name string, old []byte) error
 
 const draftMark = ".station"
 
-// draftOf names the hidden file in which a text is written before it comes into the place of a script.
+// draftOf returns the name of the hidden staging file for a path.
 func draftOf(name string) string { return path.Join(path.Dir(name), "."+path.Base(name)+draftMark) }
 
-// sweep removes what a station left aside that was killed while it wrote scripts.
+// sweep removes the staging files that a crash has left behind.
 func (f *Folder) sweep() {
 	root := f.opened()
-	_ = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error { // which no error ends
+	_ = fs.WalkDir(root.FS(), ".", func(name string, d fs.DirEntry, err error) error { // the callback never fails
 		switch {
 		case err != nil:
 		case d.IsDir() && name != "." && hidden(name):
@@ -142,12 +144,12 @@ func (f *Folder) sweep() {
 				f.log.Warn("a file that a station left cannot be removed", "path", name, "error", err)
 			}
 		}
-		return nil //nolint:nilerr // whoever reads the scripts learns it
+		return nil //nolint:nilerr // the scan reports the error
 	})
 }
 
-// isDraft reports whether a file is what draftOf names. That of a text is one only beside the text: it is the old one or the
-// new one.
+// isDraft reports whether name is a staging file. That of an embedded file, which holds its old or new content, counts
+// only if the embedded file exists beside it.
 func isDraft(root *os.Root, name string) bool {
 	base, draft := strings.CutSuffix(path.Base(name), draftMark)
 	of, hidden := strings.CutPrefix(base, ".")
@@ -158,7 +160,8 @@ func isDraft(root *os.Root, name string) bool {
 	return err == nil
 }
 
-// writeStaged makes a hidden file, durable before it gets its name. What a station that was killed left there goes.
+// writeStaged creates and syncs a staging file, so that it is durable before it is renamed. It removes a leftover one
+// first.
 func writeStaged(root *os.Root, name string, text []byte, mode fs.FileMode) error {
 	if err := remove(root, name); err != nil {
 		return err
@@ -168,17 +171,16 @@ func writeStaged(root *os.Root, name string, text []byte, mode fs.FileMode) erro
 		return err
 	}
 	_, err = file.Write(text)
-	err = errors.Join(err, file.Chmod(mode), file.Sync()) // the mode above was cut by the umask
+	err = errors.Join(err, file.Chmod(mode), file.Sync()) // OpenFile applied the umask to mode
 	if err := errors.Join(err, file.Close()); err != nil {
 		return errors.Join(err, remove(root, name))
 	}
 	return nil
 }
 
-// swap puts a file into the place of one that holds a text, or into an empty one. A save that comes at the same moment
-// is not lost: what stood there is compared once nobody can save into it by a rename any more, and goes back where it
-// is another text. Only where the file system cannot exchange two files is there a moment, between the comparison and
-// the rename, in which such a save would be lost.
+// swap replaces a file whose content is old with staged, or creates the file if old is nil. A concurrent save is not
+// lost: swap exchanges the two files, compares the displaced one, and exchanges them back if it differs. If the file
+// system cannot exchange files, a save between the comparison and the rename is lost.
 func swap(root *os.Root, name, staged string, old []byte) error {
 	if err := holds(root, name, old); err != nil {
 		return err
@@ -189,7 +191,7 @@ func swap(root *os.Root, name, staged string, old []byte) error {
 	switch err := exchange(root, staged, name); {
 	case errors.Is(err, errors.ErrUnsupported):
 		return root.Rename(staged, name)
-	case errors.Is(err, fs.ErrNotExist): // it was removed
+	case errors.Is(err, fs.ErrNotExist): // the file was removed
 		return fmt.Errorf("%s: %w", name, ErrNotReplaced)
 	case err != nil:
 		return err
@@ -201,7 +203,7 @@ func swap(root *os.Root, name, staged string, old []byte) error {
 	return err
 }
 
-// moveIntoPlace gives a file a name that no other has. It may keep its old name too.
+// moveIntoPlace gives the file old a new name, which must not exist. The old name may remain as a hard link.
 func moveIntoPlace(root *os.Root, name, old string) error {
 	err := root.Link(old, name)
 	if err == nil || errors.Is(err, fs.ErrNotExist) {
@@ -210,10 +212,10 @@ func moveIntoPlace(root *os.Root, name, old string) error {
 	if _, taken := root.Lstat(name); taken == nil || errors.Is(err, fs.ErrExist) {
 		return fmt.Errorf("%s: %w", name, ErrNotReplaced)
 	}
-	return root.Rename(old, name) // there may be no links
+	return root.Rename(old, name) // the file system may not support hard links
 }
 
-// remove removes a file, if there is one.
+// remove removes a file if it exists.
 func remove(root *os.Root, name string) error {
 	if err := root.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -221,7 +223,7 @@ func remove(root *os.Root, name string) error {
 	return nil
 }
 
-// holds compares a file's text.
+// holds returns ErrNotReplaced unless a file's content is want. A nil want means that the file must not exist.
 func holds(root *os.Root, name string, want []byte) error {
 	text, _, err := readText(root, name)
 	if errors.Is(err, fs.ErrNotExist) && want == nil {
@@ -241,9 +243,8 @@ func syncFolder(root *os.Root, dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// Remove removes the file of a script, and then the texts that it alone embeds from its own folder. One that holds another
-// text than the source is left where it is, which is ErrNotReplaced for the script. The removal is durable when Remove
-// returns.
+// Remove durably removes a script, and then the files in its own folder that no other script embeds. It keeps any file
+// whose content differs from source; if that is the script itself, it returns ErrNotReplaced.
 func (f *Folder) Remove(name string, source []byte) error {
 	if _, _, err := Name(name); err != nil {
 		return err
@@ -260,14 +261,15 @@ func (f *Folder) remove(name string, text []byte) error {
 	if err := holds(root, name, text); err != nil {
 		return err
 	}
-	if err := remove(root, staged); err != nil { // a station that was killed may have left both names to one file, which a rename would keep
+	// After a crash, both names may be hard links to the same file, and a rename would then keep both.
+	if err := remove(root, staged); err != nil {
 		return err
 	}
 	if err := root.Rename(name, staged); err != nil {
 		return err
 	}
 	err := holds(root, staged, text)
-	if err != nil { // it was saved right before it was moved
+	if err != nil { // the file was saved just before the rename
 		err = errors.Join(err, moveIntoPlace(root, name, staged))
 	}
 	return errors.Join(err, remove(root, staged), syncFolder(root, path.Dir(name)))

@@ -1,5 +1,5 @@
-// Package scriptdir finds the scripts of a station: which files below the scripts folder are objects, under which ids,
-// and when they change. It writes a script only where it is told to, and knows nothing of versions.
+// Package scriptdir manages the scripts folder. It maps files to object IDs, watches them for changes, and replaces
+// them on request. It knows nothing about versions.
 package scriptdir
 
 import (
@@ -14,22 +14,22 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// MaxFile is the most bytes of a script that are read. It is more than a script may have, so that one that is too large
-// is refused by the compiler, with its reason.
+// MaxFile is the maximum number of bytes read from a script. It exceeds the script size limit, so that the compiler
+// rejects an oversized script with a clear error.
 const MaxFile = 1 << 20
 
-// Script is one file that is an object, or a module.
+// Script is a file that defines an object or a module.
 type Script struct {
-	Object id.Object // for a module the id under which its versions are kept
-	Module string    // its name; empty for an object
-	Path   string    // below the scripts folder, with slashes
-	Text   []byte    // with the texts that it embeds from its own folder, see compile.Join
+	Object id.Object // for a module, the ID under which its versions are stored
+	Module string    // module name; empty for an object
+	Path   string    // slash-separated, relative to the scripts folder
+	Text   []byte    // includes the files embedded from its own folder; see compile.Join
 	Hash   string    // storage.Hash(Text)
-	Shared []string  // paths of texts that it embeds from lib/
+	Shared []string  // paths of the files that it embeds from lib/
 }
 
-// Name gives what a path below the scripts folder stands for: the id of its object, which is the path without .lua and
-// with "_" for each "/", and for what lies in lib/ the name of its module. The name of a text there has its ending.
+// Name maps a path in the scripts folder to an object ID: the path without .lua, with each "/" replaced by "_". For a
+// file in lib/, it also returns the module name. The module name of an embedded file includes its extension.
 func Name(name string) (object id.Object, module string, err error) {
 	bare := strings.TrimSuffix(name, ".lua")
 	if module, _ = strings.CutPrefix(bare, "lib/"); module == bare {
@@ -42,36 +42,36 @@ func Name(name string) (object id.Object, module string, err error) {
 	return object, module, err
 }
 
-// IsPathOf reports whether a file of that path would be the script of an object.
+// IsPathOf reports whether name is a valid script path for the object.
 func IsPathOf(name string, object id.Object) bool {
 	named, module, err := Name(name)
 	return err == nil && named == object && module == "" && fs.ValidPath(name) && isScript(name)
 }
 
-// IsModule reports whether a file of that path would be a module, or a text that all scripts share.
+// IsModule reports whether name is a valid path for a module or a shared embedded file.
 func IsModule(name string) bool {
 	_, module, err := Name(name)
 	return err == nil && module != "" && fs.ValidPath(name) && (isScript(name) || isText(name))
 }
 
-// isScript reports whether a file of that path may be a script: it ends in .lua,
-// and neither it nor a folder above it is hidden.
+// isScript reports whether name ends in .lua and is neither hidden nor in a hidden folder.
 func isScript(name string) bool {
 	return path.Ext(name) == ".lua" && !hidden(name)
 }
 
-// hidden reports whether a path is passed over, with all below it. Tools of browsers keep thousands of files in node_modules.
+// hidden reports whether a path and everything below it is ignored. This includes node_modules, where frontend tools
+// keep thousands of files.
 func hidden(name string) bool {
 	return strings.HasPrefix(name, ".") || strings.Contains(name, "/.") || strings.Contains("/"+name+"/", "/node_modules/")
 }
 
-// Twice says that a script is left out, since another one has its id.
+// Twice is the error for a script that is skipped because another script has the same ID.
 type Twice struct {
 	Object      id.Object
 	Path, Other string
 }
 
-// Error says what to do about it.
+// Error names both files and suggests a fix.
 func (t Twice) Error() string {
 	return fmt.Sprintf("%s and %s would both be the object %q: rename one of them", t.Other, t.Path, t.Object)
 }
@@ -88,13 +88,13 @@ func openRoot(folder string) (*os.Root, error) {
 	return root, nil
 }
 
-// walk finds the scripts and folders at or below a path. What is found with an error cannot be read.
+// walk calls found for each script and folder at or below a path. It passes an error for an entry that cannot be read.
 func walk(root *os.Root, at string, found func(name string, d fs.DirEntry, err error)) error {
 	return fs.WalkDir(root.FS(), at, func(name string, d fs.DirEntry, err error) error {
 		switch {
 		case err != nil && name == at:
 			return err
-		case errors.Is(err, fs.ErrNotExist): // removed meanwhile
+		case errors.Is(err, fs.ErrNotExist): // removed during the walk
 		case name != "." && hidden(name):
 			if d.IsDir() {
 				return fs.SkipDir
@@ -106,7 +106,7 @@ func walk(root *os.Root, at string, found func(name string, d fs.DirEntry, err e
 	})
 }
 
-// read gives a script without its texts, and its stamp from before it was read.
+// read returns a script without its embedded files, and the stamp taken before reading it.
 func read(root *os.Root, name string) (Script, stamp, error) {
 	object, module, err := Name(name)
 	if err != nil {
@@ -131,7 +131,7 @@ func readText(root *os.Root, name string) ([]byte, stamp, error) {
 	if err != nil {
 		return nil, stamp{}, err
 	}
-	defer f.Close() //nolint:errcheck // it was only read
+	defer f.Close() //nolint:errcheck // read-only
 	text, err := io.ReadAll(io.LimitReader(f, MaxFile))
 	return text, stamp{info}, err
 }

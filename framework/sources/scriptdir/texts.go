@@ -15,17 +15,16 @@ import (
 	"github.com/dbbasic/station/framework/luahost/compile"
 )
 
-// A script comes with the texts that it embeds from its own folder, see compile.Join: a change of one of them is a change
-// of the script. Texts below lib/ are modules. No other file is read or watched.
+// A script's source includes the files that it embeds from its own folder (see compile.Join), so changing one of them
+// changes the script. Embedded files in lib/ are modules. No other files are read or watched.
 
 // part is a file that a script embeds.
 type part struct {
 	path string
-	at   stamp // of when it was read
+	at   stamp // stamp when the file was read
 }
 
-// Embedded gives the texts that a script embeds from the folder beside its file, by their names. It leaves out those that
-// are not there.
+// Embedded returns the files that a script embeds from its own folder, by name. It omits missing files.
 func Embedded(file string, script []byte) (map[string]string, error) {
 	name := filepath.Base(file)
 	own, _ := compile.Embeds(name, script)
@@ -36,7 +35,7 @@ func Embedded(file string, script []byte) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer root.Close() //nolint:errcheck // it was only read
+	defer root.Close() //nolint:errcheck // read-only
 	found := map[string]string{}
 	texts, _ := readOwn(root, name, own, nil)
 	for _, t := range texts {
@@ -51,8 +50,8 @@ func Embedded(file string, script []byte) (map[string]string, error) {
 	return found, nil
 }
 
-// readOwn gives the texts that a script embeds from its own folder: those that are given, and others from their files. What
-// is wrong with one stands in its place.
+// readOwn returns the files that a script embeds from its own folder. It takes each from given if present, and from
+// disk otherwise. A file that cannot be used has a Problem instead of a Text.
 func readOwn(root *os.Root, script string, names []string, given map[string][]byte) (texts []compile.File, parts []part) {
 	size := 0
 	for _, name := range names {
@@ -70,7 +69,9 @@ func readOwn(root *os.Root, script string, names []string, given map[string][]by
 			problem = isEmpty(file)
 		}
 		if size += len(text); size > compile.MaxTexts && problem == "" {
-			problem = fmt.Sprintf("with %s the embedded files have more than %d bytes together: send large ones with files.response", file, compile.MaxTexts)
+			problem = fmt.Sprintf(
+				"with %s the embedded files have more than %d bytes together: send large ones with files.response",
+				file, compile.MaxTexts)
 		}
 		if problem != "" {
 			text = nil
@@ -81,7 +82,7 @@ func readOwn(root *os.Root, script string, names []string, given map[string][]by
 	return texts, parts
 }
 
-// readEmbedded gives a text and its stamp, or says why there is none.
+// readEmbedded returns the content and stamp of an embedded file, or the reason why it cannot be used.
 func readEmbedded(root *os.Root, name string) (text []byte, at stamp, problem string) {
 	link := behind(root, name)
 	if link == "" && isLink(root, name) {
@@ -105,7 +106,7 @@ func readEmbedded(root *os.Root, name string) (text []byte, at stamp, problem st
 
 func isEmpty(name string) string { return name + " is empty" }
 
-// behind gives the link behind which a file lies; empty if there is none.
+// behind returns the parent folder of name that is a symbolic link, or an empty string if there is none.
 func behind(root *os.Root, name string) string {
 	for dir := path.Dir(name); dir != "."; dir = path.Dir(dir) {
 		if isLink(root, dir) {
@@ -128,8 +129,8 @@ func isLink(root *os.Root, name string) bool {
 	return err == nil && info.Mode()&fs.ModeSymlink != 0
 }
 
-// Source gives what a script will be with the texts that it embeds: those that are sent with it, else those of its present
-// source, and others from the folder. Who saves the script that lies in the folder means the texts there, too.
+// Source joins a script with its embedded files. It takes each file from sent, or else from the present source, or else
+// from disk. If script equals the file on disk, present is ignored, because the author means the files on disk too.
 func (f *Folder) Source(name string, script, present []byte, sent map[string]string) []byte {
 	own, _ := compile.Embeds(name, script)
 	_, known := compile.Split(present)
@@ -148,16 +149,17 @@ func (f *Folder) Source(name string, script, present []byte, sent map[string]str
 	return compile.Join(script, texts)
 }
 
-// Peek gives a text below lib/ as it is now, without watching it.
+// Peek returns the current content of an embedded file in lib/, without watching it.
 func (f *Folder) Peek(name string) (Script, error) {
 	s, _, err := read(f.opened(), name)
 	return s, err
 }
 
-// Expect has texts in lib/ told that appear or change from now on, also those that are missing.
+// Expect starts watching embedded files in lib/, including ones that do not exist yet.
 func (f *Folder) Expect(shared []string) { f.await("", nil, shared, false) }
 
-// await waits until texts have rested that nobody has watched so far, or all, and watches those that are shared.
+// await waits for embedded files to settle, then starts watching the shared ones. Unless all is set, it does not wait
+// for files that are already watched.
 func (f *Folder) await(script string, own, shared []string, all bool) {
 	paths := slices.Clone(shared)
 	for _, n := range own {
@@ -168,7 +170,7 @@ func (f *Folder) await(script string, own, shared []string, all bool) {
 		if !all && f.knows(p) {
 			continue
 		}
-		if at := stampOf(f.opened(), p); at.info != nil && time.Since(at.info.ModTime()) >= 0 { // whoever reads it learns what is wrong
+		if at := stampOf(f.opened(), p); at.info != nil && time.Since(at.info.ModTime()) >= 0 { // errors surface on read
 			wait = max(wait, Quiet-time.Since(at.info.ModTime()))
 		}
 	}
@@ -181,7 +183,7 @@ func (f *Folder) await(script string, own, shared []string, all bool) {
 	}
 }
 
-// texts gives all texts that are embedded.
+// texts returns the paths of all watched embedded files.
 func (f *Folder) texts() (names []string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -199,7 +201,7 @@ func (f *Folder) knows(name string) bool {
 	return f.files[name] != nil
 }
 
-// track begins to watch a text. The caller has the lock.
+// track starts watching an embedded file. The caller holds f.mu.
 func (f *Folder) track(name string, at stamp, old bool) *file {
 	s := f.files[name]
 	if s == nil {
@@ -209,7 +211,7 @@ func (f *Folder) track(name string, at stamp, old bool) *file {
 	return s
 }
 
-// embed notes which texts belong to a script. The caller has the lock.
+// embed records the files that a script embeds. The caller holds f.mu.
 func (f *Folder) embed(name string, parts []part) {
 	s := f.files[name]
 	if s == nil {
@@ -231,8 +233,8 @@ func (f *Folder) embed(name string, parts []part) {
 	}
 }
 
-// isSettled reports whether the texts of a script are as they were when they were told. An empty one is never told.
-// The caller has the lock.
+// isSettled reports whether the files are unchanged since they were last reported. Empty files count as settled,
+// because they are never reported. The caller holds f.mu.
 func (f *Folder) isSettled(parts []part) bool {
 	return !slices.ContainsFunc(parts, func(p part) bool {
 		s := f.files[p.path]
@@ -240,7 +242,7 @@ func (f *Folder) isSettled(parts []part) bool {
 	})
 }
 
-// ownTexts gives the script of a source, and of its texts those that the script embeds.
+// ownTexts splits a source into its script and the valid files that the script embeds.
 func ownTexts(name string, source []byte) (script []byte, texts []compile.File) {
 	script, texts = compile.Split(source)
 	if len(texts) == 0 {
@@ -250,7 +252,7 @@ func ownTexts(name string, source []byte) (script []byte, texts []compile.File) 
 	return script, slices.DeleteFunc(texts, func(t compile.File) bool { return t.Problem != "" || !slices.Contains(own, t.Name) })
 }
 
-// replaceAll puts a source into the place of another: the script, and its texts where these differ.
+// replaceAll replaces the script and those embedded files that differ between the sources old and text.
 func (f *Folder) replaceAll(name string, old, text []byte) (err error) {
 	was, before := ownTexts(name, old)
 	script, texts := ownTexts(name, text)
@@ -290,7 +292,7 @@ func (f *Folder) replaceAll(name string, old, text []byte) (err error) {
 			f.mu.Lock()
 			defer f.mu.Unlock()
 			f.file(name)
-			f.embed(name, parts) // so that the script is told when the file changes, also if it is missing
+			f.embed(name, parts) // report the script when the file changes or appears
 			return err
 		}
 	}
@@ -312,7 +314,8 @@ func (f *Folder) replaceAll(name string, old, text []byte) (err error) {
 	return nil
 }
 
-// removeTexts removes the texts of a script that is removed, but for those that were edited, or that others embed.
+// removeTexts removes the embedded files of a removed script, except those that were edited or that other scripts
+// embed.
 func (f *Folder) removeTexts(name string, texts []compile.File) error {
 	for _, t := range texts {
 		p := path.Join(compile.FolderOf(name), t.Name)
@@ -330,7 +333,8 @@ func (f *Folder) removeTexts(name string, texts []compile.File) error {
 	return nil
 }
 
-// drop forgets a script. A text that all share stays watched: a script may still name it. The caller has the lock.
+// drop forgets a script. A shared embedded file stays watched, because a script may still refer to it. The caller holds
+// f.mu.
 func (f *Folder) drop(name string) {
 	if !isText(name) {
 		f.embed(name, nil)
@@ -338,7 +342,7 @@ func (f *Folder) drop(name string) {
 	}
 }
 
-// isText reports whether a file of that path may be a text that all scripts share.
+// isText reports whether name is a valid path for a shared embedded file in lib/.
 func isText(name string) bool {
 	module, shared := strings.CutPrefix(name, "lib/")
 	return shared && compile.IsText(module) && path.Ext(name) != ".lua" && !hidden(name)

@@ -15,37 +15,37 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// Quiet is for how long a file must have been left alone before it counts:
-// editors write in several steps, and what lies between two of them is no script.
+// Quiet is how long a file must be unchanged before it is reported. Editors save in several steps, and the intermediate
+// states are not valid scripts.
 const Quiet = 100 * time.Millisecond
 
-// Files that change together, as those of a checkout do, are told together; see also inCheckout.
+// Files that change together, as in a checkout, are reported together. See also inCheckout.
 const (
-	// together is for how long no file may have changed before several are told.
+	// together is how long all files must be unchanged before a group is reported.
 	together = 3 * Quiet
-	// longest is how long they wait for that: some folders never rest.
+	// longest limits that wait, because some folders change constantly.
 	longest = 3 * time.Second
 )
 
 const (
-	// rescanPause is the least time between two looks that nobody asked for. They find what the system
-	// does not tell: changes behind links, and on network file systems.
+	// rescanPause is the minimum interval between periodic scans. They find changes that produce no events: those
+	// behind symbolic links and on network file systems.
 	rescanPause = 2 * time.Second
-	// rescanShare bounds what they cost: the pause is so many times as long as a look took.
+	// rescanShare limits the cost of periodic scans: the interval is at least this many times the duration of a scan.
 	rescanShare = 100
-	// gather is the least time between a change and the look at it, since most come in groups.
+	// gather is the minimum delay between an event and the scan, because most events come in bursts.
 	gather = 5 * time.Millisecond
 )
 
-// Watch tells the paths of scripts with which something has happened and which have been left alone for Quiet since
-// then: they were written, touched or removed. Those that changed within a short time of each other come together. What
-// they are now is for Read to say. An empty file is not told, nor is what the station wrote itself. If the system tells
-// of any change in the folder, all files are looked at: what counts is how they are. Watch ends with ctx.
+// Watch calls notify with the paths of scripts that were written, touched or removed, once they have been unchanged for
+// Quiet. Changes that are close in time are reported together. Use Read to get the content. Empty files and the
+// station's own writes are not reported. Every file system event triggers a full scan, so only the state of the files
+// matters. Watch returns when ctx is done.
 func (f *Folder) Watch(ctx context.Context, notify func(paths []string)) {
 	if notify, err := fsnotify.NewWatcher(); err != nil {
 		f.fallBackToPolling(err)
 	} else {
-		defer notify.Close() //nolint:errcheck // nobody listens any more
+		defer notify.Close() //nolint:errcheck // watching has ended
 		f.add = notify.Add
 		go f.listen(notify)
 	}
@@ -73,8 +73,9 @@ func (f *Folder) watch(ctx context.Context, notify func(paths []string)) {
 		began := time.Now()
 		checkout := inCheckout(f.path)
 		err := f.scan()
-		if err != nil && failed == nil { // not each script was removed then: a folder that is gone comes back
-			f.log.Error("the scripts folder cannot be read; what is in service stays, and changes count once it is back", "folder", f.path, "error", err)
+		if err != nil && failed == nil { // do not treat the scripts as removed: the folder may come back
+			f.log.Error("the scripts folder cannot be read; what is in service stays, and changes count once it is back",
+				"folder", f.path, "error", err)
 		}
 		failed = err
 		next := time.Now().Add(Quiet)
@@ -92,13 +93,13 @@ func (f *Folder) watch(ctx context.Context, notify func(paths []string)) {
 	}
 }
 
-// inCheckout reports whether git is changing the files of the repository in which a folder lies: it holds a lock until all
-// are written. Some commands hold it while somebody writes a message, so it counts for a moment only.
+// inCheckout reports whether git is updating the working tree that contains folder. Git holds index.lock until all
+// files are written. Some commands also hold it while the user edits a message, so only a recent lock counts.
 func inCheckout(folder string) bool {
 	dir, err := filepath.Abs(folder)
 	for parent := ""; err == nil && dir != parent; dir, parent = filepath.Dir(dir), dir {
 		git := filepath.Join(dir, ".git")
-		if text, err := os.ReadFile(git); err == nil { // of a worktree or a submodule
+		if text, err := os.ReadFile(git); err == nil { // .git is a file in a worktree or submodule
 			if git = strings.TrimSpace(strings.TrimPrefix(string(text), "gitdir: ")); !filepath.IsAbs(git) {
 				git = filepath.Join(dir, git)
 			}
@@ -111,7 +112,7 @@ func inCheckout(folder string) bool {
 	return false
 }
 
-// listen has all files looked at when the system tells of a change, or that it could not tell of all.
+// listen triggers a scan on each file system event, and when events may have been lost.
 func (f *Folder) listen(notify *fsnotify.Watcher) {
 	for {
 		select {
@@ -146,10 +147,11 @@ func (f *Folder) fallBackToPolling(why error) {
 	if errors.Is(why, syscall.ENOSPC) || errors.Is(why, syscall.EMFILE) {
 		remedy = "raise the sysctls fs.inotify.max_user_watches and fs.inotify.max_user_instances, or the limit of open files, and start the station again"
 	}
-	f.log.Error("the system does not tell of all changes in the scripts folder: a save may be live a few seconds later", "folder", f.path, "error", why, "what_to_do", remedy)
+	f.log.Error("the system does not tell of all changes in the scripts folder: a save may be live a few seconds later",
+		"folder", f.path, "error", why, "what_to_do", remedy)
 }
 
-// Again has a script told once more after a while, also if nothing happened to it.
+// Again makes Watch report a script after a delay, even if it has not changed.
 func (f *Folder) Again(name string, after time.Duration) {
 	f.mu.Lock()
 	f.file(name).again = time.Now().Add(after)
@@ -157,7 +159,7 @@ func (f *Folder) Again(name string, after time.Duration) {
 	f.scanSoon()
 }
 
-// scan goes through all files and notes how they are.
+// scan updates the stamps of all files.
 func (f *Folder) scan() error {
 	another, err := f.reopen()
 	if err != nil {
@@ -167,16 +169,16 @@ func (f *Folder) scan() error {
 		return err
 	}
 	now := time.Now()
-	there := map[string]bool{} // scripts, and folders whose scripts cannot be seen
+	there := map[string]bool{} // scripts, and folders that cannot be read
 	err = walk(f.opened(), ".", func(name string, d fs.DirEntry, err error) {
-		if err == nil && d.IsDir() { // once more if it was there: another one may have taken its place
+		if err == nil && d.IsDir() { // add known folders again, because they may have been replaced
 			if err := f.add(filepath.Join(f.path, filepath.FromSlash(name))); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				f.fallBackToPolling(err)
 			}
 			return
 		}
 		there[name] = true
-		if err == nil { // else it stays as it was
+		if err == nil { // otherwise keep the previous stamp
 			f.note(name, f.stampOf(name, d), now, another)
 		}
 	})
@@ -193,7 +195,7 @@ func (f *Folder) scan() error {
 	return nil
 }
 
-// missing notes which scripts are not there any more.
+// missing marks the files that the scan did not find as missing.
 func (f *Folder) missing(there map[string]bool, now time.Time, another bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -209,16 +211,16 @@ func (f *Folder) missing(there map[string]bool, now time.Time, another bool) {
 	}
 }
 
-// missAll says that nobody has removed the scripts that are missing. The caller has the lock.
+// missAll marks all missing files as untouched, so that they do not count as removed. The caller holds f.mu.
 func (f *Folder) missAll() {
 	for _, s := range f.files {
 		s.old = s.old || s.now.info == nil
 	}
 }
 
-// stampOf gives the stamp of a file that was found in a folder; whoever reads it learns why it has none.
+// stampOf returns the stamp of a directory entry. On error it returns zero; reading the file reports the error.
 func (f *Folder) stampOf(name string, d fs.DirEntry) (at stamp) {
-	if !d.Type().IsRegular() { // a link counts as what it leads to
+	if !d.Type().IsRegular() { // follow symbolic links
 		at, _ = f.stat(name)
 	} else if info, err := d.Info(); err == nil {
 		at = stamp{info}
@@ -234,7 +236,7 @@ func (f *Folder) note(name string, at stamp, now time.Time, another bool) {
 	}
 }
 
-// atOrBelow reports whether a path or a folder above it is one of some.
+// atOrBelow reports whether name or one of its parent folders is in some.
 func atOrBelow(name string, some map[string]bool) bool {
 	for ; name != "."; name = path.Dir(name) {
 		if some[name] {
@@ -244,17 +246,17 @@ func atOrBelow(name string, some map[string]bool) bool {
 	return false
 }
 
-// changed gives the scripts that are to be told now, and says when the next one is; zero where there is none.
+// changed returns the scripts to report now, and the time at which the next one is due, or zero if there is none.
 func (f *Folder) changed(now time.Time) (paths []string, next time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	var since []time.Time // of what has changed
+	var since []time.Time // times of the unreported changes
 	for _, s := range f.files {
 		if s.changed() {
 			since = append(since, s.since)
 		}
 	}
-	var rest time.Time // until then several wait for each other
+	var rest time.Time // a group of changes is held until this time
 	if len(since) > 1 {
 		slices.SortFunc(since, time.Time.Compare)
 		rest = since[len(since)-1].Add(together)

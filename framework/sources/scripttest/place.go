@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Place gives the path of the script of a new object below the folder. name is that path with slashes, and with or
-// without .lua. An error says why there can be no such object: its id is malformed, or a script has it already.
+// Place returns the ID and the file path, relative to the folder, for a new object. name is a slash-separated path,
+// with or without .lua. Place returns an error if the ID is malformed or another script already has it.
 func (s Scripts) Place(name string) (object id.Object, file string, err error) {
 	name = strings.TrimSuffix(name, ".lua")
 	object, module, err := scriptdir.Name(name)
@@ -39,7 +39,7 @@ func (s Scripts) Place(name string) (object id.Object, file string, err error) {
 			return "", "", fmt.Errorf("%s is the object %s already: choose another name", filepath.Join(s.Folder, c.Path), object)
 		}
 	}
-	if _, err := os.Lstat(filepath.Join(s.Folder, file)); err == nil { // also what is no script: a link to nowhere, a pipe
+	if _, err := os.Lstat(filepath.Join(s.Folder, file)); err == nil { // also finds dangling links and pipes
 		return "", "", fmt.Errorf("%s exists already: choose another name", filepath.Join(s.Folder, file))
 	}
 	return object, file, nil

@@ -7,13 +7,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Report is what became of the tests of an object's script.
+// Report holds the test results of one script.
 type Report struct {
 	Object id.Object
 	Tests  []Result // in the order in which they ran
 }
 
-// Count says how many tests ended so.
+// Count returns the number of tests with the given outcome.
 func (r Report) Count(o Outcome) int {
 	n := 0
 	for i := range r.Tests {
@@ -34,15 +34,15 @@ const (
 	Skipped Outcome = "skipped"
 )
 
-// Result is what became of one test.
+// Result is the result of one test.
 type Result struct {
 	Name      string
 	Outcome   Outcome
-	Reason    string // why it failed, or what it gave as the reason to be skipped
-	Code      string // of the error of a test that failed
-	Line      int    // where it failed; 0 if that is no line of the script
+	Reason    string // why the test failed or was skipped
+	Code      string // error code of a failed test
+	Line      int    // line of the failure; 0 if it is not in the script
 	Traceback string
-	Duration  time.Duration   // of the test alone, without the load of the script
-	Log       []storage.Entry // what it logged, oldest first; of a long log the end
-	Omitted   int             // entries before those of Log
+	Duration  time.Duration   // excludes loading the script
+	Log       []storage.Entry // log entries, oldest first; a long log loses its beginning
+	Omitted   int             // number of entries dropped from the beginning of Log
 }

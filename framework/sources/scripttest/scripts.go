@@ -17,23 +17,23 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Scripts names scripts on disk, for work on them without a station.
+// Scripts selects scripts on disk, to check or test them without a station.
 type Scripts struct {
-	Folder   string // of a station's scripts
-	Path     string // a file or folder, in Folder or not; empty means all of Folder
+	Folder   string // the station's scripts folder
+	Path     string // a file or folder, inside or outside Folder; empty means all of Folder
 	Settings luahost.Settings
 	Timeout  time.Duration // for each test; 0 means the time limit of a call
 }
 
-// Problem is what is wrong with a script on disk: it would not be served, or a test of it failed.
+// Problem describes why a script on disk would be refused, or why one of its tests failed.
 type Problem struct {
-	Path      string // of the script, from where the program runs
+	Path      string // script path, relative to the working directory
 	Line      int    // 0 if none
 	Message   string
 	Traceback string // empty if none
 }
 
-// String gives the problem as compilers write theirs.
+// String formats the problem like a compiler error.
 func (p Problem) String() string {
 	if p.Line == 0 {
 		return p.Path + ": " + p.Message
@@ -43,8 +43,8 @@ func (p Problem) String() string {
 
 var errStopped = errors.New("stopped before the end")
 
-// Check compiles and loads scripts as a station does before it serves them, and gives what is wrong with them, each
-// once, and how many there are. An error means that they cannot be read, or that ctx ended.
+// Check compiles and loads the scripts as a station does before serving them. It returns the distinct problems and the
+// number of scripts. It returns an error if the scripts cannot be read or ctx is done.
 func (s Scripts) Check(ctx context.Context) (problems []Problem, count int, err error) {
 	found, f, err := s.find()
 	if err != nil {
@@ -65,14 +65,14 @@ func (s Scripts) Check(ctx context.Context) (problems []Problem, count int, err 
 		}
 		p := f.problem(filepath.Join(f.path, c.Path), err)
 		known := func(k Problem) bool { return k.String() == p.String() }
-		if !slices.ContainsFunc(problems, known) { // of a module that several require
+		if !slices.ContainsFunc(problems, known) { // several scripts may require the same broken module
 			problems = append(problems, p)
 		}
 	}
 	return problems, len(found.Scripts) + len(found.Skipped), nil
 }
 
-// Objects gives the ids of scripts and modules, and the folder below which a station names their files.
+// Objects returns the IDs of the scripts and modules, and the folder to which their paths are relative.
 func (s Scripts) Objects() (objects []id.Object, folder string, err error) {
 	found, folder, err := scriptdir.Find(s.Folder, s.Path)
 	for _, script := range found.Scripts {
@@ -81,7 +81,7 @@ func (s Scripts) Objects() (objects []id.Object, folder string, err error) {
 	return objects, folder, err
 }
 
-// folder is where scripts are, and what they run with.
+// folder is a scripts folder with the environment in which its scripts run.
 type folder struct {
 	path     string
 	modules  luahost.Modules
@@ -89,7 +89,7 @@ type folder struct {
 	limits   luahost.Limits
 }
 
-// find gives the scripts, and their folder with its modules.
+// find returns the selected scripts and their folder, with its modules compiled.
 func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 	found, path, err := scriptdir.Find(s.Folder, s.Path)
 	if err != nil {
@@ -105,7 +105,7 @@ func (s Scripts) find() (scriptdir.Listing, *folder, error) {
 	return found, f, nil
 }
 
-// load gives a script as a station runs it, or a module as if it were one.
+// load loads a script as a station does. A module is loaded as if it were a script.
 func (f *folder) load(c scriptdir.Script) (*luahost.VM, error) {
 	m, isModule := f.modules[c.Module]
 	if !isModule {
@@ -130,7 +130,7 @@ func (f *folder) load(c scriptdir.Script) (*luahost.VM, error) {
 	return vm, nil
 }
 
-// misplaced gives the scripts that are no objects.
+// misplaced returns a problem for each file that cannot be an object.
 func misplaced(folder string, skipped []scriptdir.Skipped) (problems []Problem) {
 	for _, s := range skipped {
 		problems = append(problems, Problem{Path: filepath.Join(folder, s.Path), Message: s.Err.Error()})
@@ -138,38 +138,39 @@ func misplaced(folder string, skipped []scriptdir.Skipped) (problems []Problem) 
 	return problems
 }
 
-// problem is why a script does not load.
+// problem converts a load error to a Problem.
 func (f *folder) problem(path string, err error) Problem {
 	e := errs.From(err)
 	return f.located(path, e.Line, e.Text(), e.Traceback)
 }
 
-// located is a failure of a script, with the script's path for the name that all scripts have. It may lie in a module.
+// located returns the Problem for a failure in a script or in one of its modules. It replaces the generic script name
+// in the message and traceback with path.
 func (f *folder) located(path string, line int, message, traceback string) Problem {
 	file, at, message := luahost.Place(message)
 	p := Problem{Path: path, Line: cmp.Or(at, line), Message: luahost.Named(message, path), Traceback: luahost.Named(traceback, path)}
-	if file != "" { // of a module
+	if file != "" { // the failure is in a module
 		p.Path = filepath.Join(f.path, file)
 	}
 	return p
 }
 
-// Tested is what became of the tests of one script.
+// Tested holds the outcome of testing one script.
 type Tested struct {
 	Path    string
-	Problem *Problem // why it does not load; its tests were not run then
+	Problem *Problem // set if the script does not load, in which case no tests ran
 	Report  Report
 
 	folder *folder
 }
 
-// Failure gives what is wrong in a test that failed.
+// Failure returns the Problem for a failed test.
 func (t Tested) Failure(r Result) Problem {
 	return t.folder.located(t.Path, r.Line, r.Reason, r.Traceback)
 }
 
-// Test runs the tests of scripts, one after another, and gives each script with
-// tests or a problem to each. only selects tests by their names; nil means all.
+// Test runs the tests of the scripts sequentially, and calls each for every script that has tests or a problem. If only
+// is not nil, it selects tests by name.
 func (s Scripts) Test(ctx context.Context, only *regexp.Regexp, each func(Tested)) error {
 	found, f, err := s.find()
 	if err != nil {

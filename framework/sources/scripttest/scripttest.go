@@ -1,6 +1,6 @@
-// Package scripttest runs the tests of a script: its global functions test_*. Each runs in a VM of its own, on an
-// object of its own that exists in memory alone, under the limits of a call. It knows no station: nothing is read from
-// a store, committed or logged.
+// Package scripttest runs the tests of a script, which are its global functions named test_*. Each test runs in its own
+// VM, on its own in-memory object, with the limits of a call. No station is involved: nothing is read from storage,
+// committed or logged.
 package scripttest
 
 import (
@@ -18,27 +18,28 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// What a report holds, so that it can be sent whole.
+// Size limits, in bytes, that keep a report small enough to send in one piece.
 const (
-	maxLog     = 64 << 10 // bytes of the log of one test
-	maxDetails = 1 << 20  // bytes of the reasons, tracebacks and logs of all tests
-	maxReason  = 256      // bytes of a reason beyond these
+	maxLog     = 64 << 10 // the log of one test
+	maxDetails = 1 << 20  // the reasons, tracebacks and logs of all tests
+	maxReason  = 256      // each reason once maxDetails is used up
 )
 
-// Options say what tests see and may use.
+// Options configures the environment of the tests.
 type Options struct {
 	Object  id.Object
 	Station id.Station
-	Version uint64         // of the source
-	Limits  kernel.Limits  // of the object in memory
-	Only    *regexp.Regexp // tests whose name it does not match are left out; nil means none
-	Pass    func()         // called now and then, so that other scripts run first; nil means there are none
+	Version uint64         // source version
+	Limits  kernel.Limits  // limits of the in-memory object
+	Only    *regexp.Regexp // if not nil, only tests with matching names run
+	Pass    func()         // if not nil, called periodically to yield to other scripts
 }
 
-// Run runs the tests that a script has, in the order in which they stand in it, and gives what became of each. load
-// gives the script, loaded anew. A deadline of ctx ends the test that is running, and those that follow fail without
-// being run. Errors: what load gives at first, errs.Source for too many tests, errs.Internal for a fault of the VM, and
-// ctx's, where it was cancelled.
+// Run runs the tests of a script in source order. load must return a new VM each time. When the deadline of ctx passes,
+// the current test is stopped and the remaining ones fail without running.
+//
+// Run returns the error of the first load, errs.Source if there are too many tests, errs.Internal for a VM fault, and
+// an error that wraps the cause of ctx if ctx is canceled.
 func Run(ctx context.Context, load func() (*luahost.VM, error), o Options) (Report, error) {
 	report := Report{Object: o.Object}
 	names, err := list(load)
@@ -72,7 +73,7 @@ func list(load func() (*luahost.VM, error)) ([]string, error) {
 	return vm.Tests()
 }
 
-// one runs one test. An error is none of the test.
+// one runs a single test. It returns only errors that are not the test's fault.
 func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name string) (Result, error) {
 	result := Result{Name: name}
 	if over(ctx) {
@@ -83,7 +84,7 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 		return result, failed(ctx, &result, err)
 	}
 	defer vm.Close()
-	if over(ctx) { // the load took the rest
+	if over(ctx) { // loading used up the remaining time
 		return result, failed(ctx, &result, notRun())
 	}
 	scratch := kernel.NewScratch(o.Limits)
@@ -109,7 +110,8 @@ func one(ctx context.Context, load func() (*luahost.VM, error), o Options, name 
 	return result, nil
 }
 
-// over reports whether there is no time left. The clock says so a moment before the timer of ctx does.
+// over reports whether ctx is done or its deadline has passed. The deadline passes slightly before the timer of ctx
+// fires.
 func over(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || ok && !time.Now().Before(deadline)
@@ -119,7 +121,7 @@ func notRun() *errs.Error {
 	return errs.New(errs.Timeout, "not_run", "Not run: the tests before it took all the time that there is.")
 }
 
-// failed makes an error the outcome of a test, unless it is none of the test.
+// failed records err as the test's failure. If the test is not at fault, it returns an error instead.
 func failed(ctx context.Context, result *Result, err error) error {
 	e := errs.From(err)
 	if errors.Is(ctx.Err(), context.Canceled) {
@@ -136,8 +138,8 @@ func failed(ctx context.Context, result *Result, err error) error {
 	return nil
 }
 
-// bound cuts a result to what there is room for in the report, and gives the
-// bytes that it takes of that. Of a log the end is kept: it tells most.
+// bound truncates a result to the space left in the report, and returns the number of bytes used. It keeps the end of
+// the log, which is the most useful part.
 func bound(r *Result, left int) int {
 	used := len(r.Reason) + len(r.Traceback)
 	if used > left {
@@ -157,5 +159,5 @@ func bound(r *Result, left int) int {
 	return used
 }
 
-// entryOverhead is what an entry takes in a report beside its message and fields.
+// entryOverhead is the size of a log entry in a report, excluding its message and fields.
 const entryOverhead = 96
