@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Redaction is what the script of an object declares about secrets in its calls.
+// Redaction holds the redaction rules that an object's script declares.
 type Redaction struct {
 	Names   redact.Names  // masked in addition to the built-in names
 	Routes  *routes.Table // names the path parameters; nil if the script does not load

@@ -16,40 +16,40 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ChangesQuery asks for what has changed behind a place.
+// ChangesQuery requests the changes after a cursor.
 type ChangesQuery struct {
-	Cursor  string             // Next of an earlier answer; empty to begin now
-	Objects []id.Object        // whose data counts; of all others only versions, homes, and whether they are there
+	Cursor  string             // Next of an earlier response; empty to start now
+	Objects []id.Object        // objects whose data changes are wanted; for others, only version, home and existence
 	Logs    *storage.LogsQuery // filters the log entries of Objects (all if empty) by Levels, Text and Fields; nil for none
-	Wait    time.Duration      // for a change; 0 does not wait
+	Wait    time.Duration      // how long to wait for a change; 0 returns immediately
 }
 
-// Changes are what has changed.
+// Changes is a batch of changes from the change feed.
 type Changes struct {
-	Next    string    // the Cursor of what follows
-	Missed  bool      // more has changed, and nobody knows what: look at everything again
-	Since   time.Time // with Missed: no log entry from before is missing
+	Next    string    // the Cursor for the next request
+	Missed  bool      // some changes were lost, so the client must reload its data
+	Since   time.Time // if Missed is set, no log entry before this time was lost
 	Objects []ChangedObject
 	State   []ChangedKey
 	Files   []ChangedFile
-	Jobs    []id.Object  // other jobs wait, or have failed
-	Entries []logs.Entry // of logs
+	Jobs    []id.Object  // objects whose waiting or failed jobs have changed
+	Entries []logs.Entry // new log entries
 }
 
-// ChangedObject is how an object is now.
+// ChangedObject is the current state of an object that has changed.
 type ChangedObject struct {
-	model.Source            // without its Text
-	Home         id.Station // that runs it
-	Gone         bool       // it was deleted, or taken out of service
+	model.Source            // Text is omitted
+	Home         id.Station // the station that runs the object
+	Gone         bool       // the object was deleted or taken out of service
 }
 
-// ChangedKey is a change of a key. One without a Value that is not Deleted has a long one.
+// ChangedKey is a change to a state key. Value is omitted if it is large.
 type ChangedKey struct {
 	Object id.Object
 	storage.StateChange
 }
 
-// ChangedFile is how a file is now.
+// ChangedFile is the current state of a file that has changed.
 type ChangedFile struct {
 	Object id.Object
 	storage.File

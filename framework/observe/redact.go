@@ -86,7 +86,7 @@ func RedactMessage(names redact.Names, header []model.Field, body []byte) ([]mod
 		return header, masked
 	case contentType == "application/x-www-form-urlencoded":
 		return header, []byte(names.Query(string(body)))
-	case strings.HasSuffix(contentType, "/json") || strings.HasSuffix(contentType, "+json"): // but it cannot be parsed
+	case strings.HasSuffix(contentType, "/json") || strings.HasSuffix(contentType, "+json"): // malformed JSON
 		return header, []byte(redact.Mask)
 	}
 	return header, body

@@ -1,5 +1,5 @@
-// Package alert tells people by mail or at a URL when a station or its cluster turns bad, once, and when all is well again.
-// memory.go has the rules for what is told when.
+// Package alert notifies operators by email or webhook when a critical problem appears on a station or its cluster, and
+// again when all are resolved. Each problem is reported once. The rules are in memory.go.
 package alert
 
 import (
@@ -19,40 +19,42 @@ import (
 )
 
 const (
-	// Every is the time between two looks.
+	// Every is the interval between health checks.
 	Every = 10 * time.Second
-	// takeover is how long a station waits until it tells in place of another one, or after its start. Until then it learns what
-	// others have told.
+	// takeover is how long a station waits before it sends alerts, after starting or after taking over from another
+	// station. In that time it learns which alerts the others have sent.
 	takeover = 3 * Every
 	// rejectedPause is the time until the next attempt after every recipient has rejected an alert.
 	rejectedPause = 15 * time.Minute
 )
 
-// Options say who is told what. All are required.
+// Options configures Alerts. All fields are required.
 type Options struct {
 	Station  id.Station
-	To       []string          // mail addresses and URLs
-	Outgoing outgoing.Settings // with which mails are sent
-	File     string            // keeps what was told while the station is off
-	// Summarize says whether all is well, and what the other stations know that have alerts and answer.
+	To       []string          // email addresses and webhook URLs
+	Outgoing outgoing.Settings // settings for sending email
+	File     string            // records the sent alerts across restarts
+	// Summarize returns the health summary, and the Memory of each other station that has alerts configured and
+	// responds.
 	Summarize func(ctx context.Context) (health.Summary, map[id.Station]Memory)
 	Log       *slog.Logger
 }
 
-// Alerts tells people how all is. In a cluster the first of the stations that answer does so, for all.
+// Alerts sends notifications about critical problems. In a cluster, the responding station with the lowest ID sends
+// them for all.
 type Alerts struct {
 	Options
-	notifyingSince time.Time // since when this station tells; zero if another one does
+	notifyingSince time.Time // when this station became the sender; zero if another station is
 	retry          time.Time // no alert is sent before this time; see rejectedPause
 
-	sending  sync.WaitGroup // of messages to all
-	outdated func()         // ends the attempts to send the last message; nil before the first one
+	sending  sync.WaitGroup // deliveries in progress
+	outdated func()         // cancels delivery of the last message; nil before the first
 
 	mu     sync.Mutex
 	memory Memory
 }
 
-// New gives Alerts that know what was told before the station was stopped.
+// New returns Alerts that resume from the state saved in o.File.
 func New(o Options) *Alerts {
 	a := &Alerts{Options: o}
 	text, err := os.ReadFile(o.File)
@@ -66,14 +68,14 @@ func New(o Options) *Alerts {
 	return a
 }
 
-// Memory gives what other stations must know to go on in place of this one.
+// Memory returns the state that another station needs to take over.
 func (a *Alerts) Memory() Memory {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.memory
 }
 
-// Run looks again and again until ctx ends.
+// Run checks the health periodically until ctx is done.
 func (a *Alerts) Run(ctx context.Context) {
 	defer a.sending.Wait()
 	for ctx.Err() == nil {
@@ -110,7 +112,7 @@ func (a *Alerts) check(ctx context.Context) {
 	a.store(next)
 }
 
-// store notes what is known now, and writes it to disk if people have heard something.
+// store updates the in-memory state, and writes it to disk if the set of sent alerts has changed.
 func (a *Alerts) store(next Memory) {
 	a.mu.Lock()
 	same := a.memory.sameNotifications(next)

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// pauses are those between the attempts to deliver a message.
+// pauses are the delays between delivery attempts.
 var pauses = []time.Duration{5 * time.Second, time.Minute, 5 * time.Minute}
 
 // outcome is the result of sending a message to one recipient.
@@ -28,9 +28,10 @@ const (
 	rejected          // the recipient refuses the message permanently
 )
 
-// deliver sends a message to all, and reports whether anybody has got it, as soon as that is known: others may take minutes, in which
-// something else turns bad. They get this message until there is a newer one. If nobody gets it, the next look makes a new one.
-// If every recipient rejects it, the next one waits for rejectedPause.
+// deliver sends a message to all recipients and returns true as soon as one has received it. It does not wait for the
+// others, which may take minutes, during which new problems can appear; their retries continue until there is a newer
+// message. If no recipient receives the message, the next check creates a new one. If all reject it, the next one waits
+// for rejectedPause.
 func (a *Alerts) deliver(ctx context.Context, m *message) (got bool) {
 	if a.outdated != nil {
 		a.outdated()
@@ -55,7 +56,7 @@ func (a *Alerts) deliver(ctx context.Context, m *message) (got bool) {
 	return false
 }
 
-// sendWithRetries sends a message until it is taken, a few times at most.
+// sendWithRetries sends a message to one recipient, retrying after each of the pauses.
 func (a *Alerts) sendWithRetries(ctx context.Context, to string, m *message, unique string) outcome {
 	for i := 0; ; i++ {
 		again, after, err := a.send(ctx, to, m, unique)
@@ -81,7 +82,8 @@ func (a *Alerts) sendWithRetries(ctx context.Context, to string, m *message, uni
 	}
 }
 
-// send sends a message once. again says whether it may get through later, and after is the delay that the recipient requests.
+// send makes one delivery attempt. again reports whether a retry may succeed, and after is the delay that the recipient
+// requests.
 func (a *Alerts) send(ctx context.Context, to string, m *message, unique string) (again bool, after time.Duration, err error) {
 	title := string(a.Station) + ": " + m.title
 	if !IsURL(to) {
@@ -90,15 +92,18 @@ func (a *Alerts) send(ctx context.Context, to string, m *message, unique string)
 	}
 	at, err := url.Parse(to)
 	if err != nil {
-		return false, 0, errors.New("the URL cannot be read") // err shows it
+		return false, 0, errors.New("the URL cannot be read") // err would reveal the URL
 	}
 	port := cmp.Or(at.Port(), map[string]string{"http": "80", "https": "443"}[at.Scheme])
-	client, err := outgoing.New(outgoing.Settings{Allow: []string{net.JoinHostPort(at.Hostname(), port)}, Secrets: map[string]string{"alerts": to}})
+	client, err := outgoing.New(outgoing.Settings{
+		Allow:   []string{net.JoinHostPort(at.Hostname(), port)},
+		Secrets: map[string]string{"alerts": to},
+	})
 	if err != nil {
 		return false, 0, err
 	}
 	defer client.Close()
-	// Slack, Mattermost and Google Chat take this field, and the last one no other.
+	// Slack, Mattermost and Google Chat all accept this field. Google Chat accepts no other.
 	body, err := json.Marshal(map[string]string{"text": strings.TrimSpace(title + "\n" + m.text)})
 	if err != nil {
 		return false, 0, err
@@ -118,10 +123,10 @@ func (a *Alerts) send(ctx context.Context, to string, m *message, unique string)
 	return again, after, errors.New(why)
 }
 
-// IsURL reports whether alerts to an address are HTTP requests, and not mails.
+// IsURL reports whether a recipient is a webhook URL rather than an email address.
 func IsURL(to string) bool { return strings.Contains(to, "://") }
 
-// Redact gives an address without what is secret: whoever knows the URL of a webhook can write there.
+// Redact hides the secret part of a recipient. Anyone who knows a webhook's URL can post to it.
 func Redact(to string) string {
 	if !IsURL(to) {
 		return to

@@ -10,31 +10,31 @@ import (
 )
 
 const (
-	// lasting is how long something must be bad without a pause until people hear of it.
+	// lasting is how long a problem must be continuously critical before an alert is sent.
 	lasting = time.Minute
-	// calm is how long it must be well until it counts as over.
+	// calm is how long a problem must be absent before it counts as resolved.
 	calm = 10 * time.Minute
-	// between is the time between two messages about what turns bad, until all is well again.
+	// between is the minimum interval between alerts about new problems, until all are resolved.
 	between = 15 * time.Minute
 )
 
-// Memory is what is bad, and what people know of it. It is never changed.
+// Memory records the critical problems and which of them have been reported. It is immutable.
 type Memory struct {
-	Judged   time.Time          `json:"judged"`           // when somebody looked last; the Memory in which it is latest counts
-	Alarmed  time.Time          `json:"alarmed,omitzero"` // when people heard last that something is bad; zero if they think that all is well
-	Problems map[string]problem `json:"troubles"`         // by kind and subject
+	Judged   time.Time          `json:"judged"`           // time of the last check; the most recent Memory wins
+	Alarmed  time.Time          `json:"alarmed,omitzero"` // time of the last alert; zero once all problems were reported as resolved
+	Problems map[string]problem `json:"troubles"`         // keyed by kind and subject
 }
 
 type problem struct {
 	Since    time.Time `json:"since"`
-	Seen     time.Time `json:"seen"` // last
+	Seen     time.Time `json:"seen"` // when the problem was last seen
 	Notified bool      `json:"told"`
 }
 
-// message is what people get.
+// message is an alert as the recipients see it.
 type message struct {
 	title, text string
-	about       []string // keys of Memory.Troubles; none if all is well again
+	about       []string // keys of Memory.Problems; empty if the message says that all are resolved
 }
 
 func keyOf(r *health.Reason) string { return string(r.Kind) + " " + health.Subject(r) }
@@ -51,13 +51,13 @@ func (m *Memory) renameOldKinds() {
 	}
 }
 
-// evaluate gives what is known at a time when all is like that, and what people should hear, if anything.
+// evaluate returns the next Memory for the health summary s, and the message to send, if any.
 func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *message) {
 	next = Memory{Judged: now, Alarmed: m.Alarmed, Problems: map[string]problem{}}
-	if !now.After(m.Judged) { // a station whose clock is ahead has looked before
+	if !now.After(m.Judged) { // the last check was made by a station whose clock is ahead
 		next.Judged = m.Judged.Add(time.Nanosecond)
 	}
-	blind := now.Sub(m.Judged) > takeover // nobody has looked for a while, so that nothing is known to have lasted
+	blind := now.Sub(m.Judged) > takeover // after a gap in the checks, it is unknown how long anything has lasted
 	var fresh, rest []health.Reason
 	for _, r := range s.Reasons {
 		if r.Grade != health.Critical {
@@ -69,7 +69,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *m
 			t.Since = now
 		}
 		t.Seen = now
-		t.Notified = t.Notified || s.Others > 0 && m.notifiedOf(r.Kind) // which ones are listed changes all the time
+		t.Notified = t.Notified || s.Others > 0 && m.notifiedOf(r.Kind) // a truncated list changes all the time
 		next.Problems[keyOf(&r)] = t
 		if !t.Notified && now.Sub(t.Since) >= lasting {
 			fresh = append(fresh, r)
@@ -93,7 +93,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *m
 			text:  list(fresh, s.Others) + "\nYou will be notified when this is resolved, or if another problem becomes critical.",
 		}
 		if len(fresh) == len(s.Reasons) {
-			news.title = s.Sentence // which counts the others, too
+			news.title = s.Sentence // this sentence also counts the unlisted reasons
 		}
 		for i := range fresh {
 			news.about = append(news.about, keyOf(&fresh[i]))
@@ -107,7 +107,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *m
 	return next, news
 }
 
-// after gives what is known once people have got a message.
+// after returns the Memory after a message has been delivered.
 func (m Memory) after(news *message, now time.Time) Memory {
 	m.Problems = maps.Clone(m.Problems)
 	for _, key := range news.about {
@@ -121,12 +121,12 @@ func (m Memory) after(news *message, now time.Time) Memory {
 	return m
 }
 
-// sameNotifications reports whether people have heard the same.
+// sameNotifications reports whether both record the same sent alerts.
 func (m Memory) sameNotifications(other Memory) bool {
 	return m.Alarmed.Equal(other.Alarmed) && maps.Equal(m.told(), other.told())
 }
 
-// notifiedOf reports whether people have heard of something of that kind that is not over.
+// notifiedOf reports whether an unresolved problem of the given kind has been reported.
 func (m Memory) notifiedOf(kind health.ReasonKind) bool {
 	for key, t := range m.Problems {
 		if t.Notified && strings.HasPrefix(key, string(kind)+" ") {
@@ -146,7 +146,7 @@ func (m Memory) told() map[string]bool {
 	return all
 }
 
-// maxListed is how many reasons a message has.
+// maxListed is the maximum number of reasons in a message.
 const maxListed = 10
 
 func list(reasons []health.Reason, others int) string {

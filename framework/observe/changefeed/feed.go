@@ -1,5 +1,5 @@
-// Package changefeed remembers for a short time what has changed in the objects of a station, while somebody follows that. It keeps
-// one list for all who follow, and nothing for each of them: whoever is too slow learns that he has missed something.
+// Package changefeed buffers recent changes to a station's objects while clients follow them. All clients share one
+// list, and there is no per-client state. A client that falls behind learns that it has missed changes.
 package changefeed
 
 import (
@@ -11,64 +11,64 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Change is one change of an object.
+// Change is a single change to an object.
 type Change struct {
 	Object id.Object
 	Kind   Kind
-	Name   string              // of the key or file
-	Key    storage.StateChange // with a Value if that is short
+	Name   string              // name of the key or file
+	Key    storage.StateChange // Value is omitted if it exceeds maxValue
 	File   storage.File
-	Entry  *storage.Entry // not to be changed
+	Entry  *storage.Entry // must not be modified
 }
 
-// Kind says what has changed.
+// Kind identifies what has changed.
 type Kind int
 
-// The kinds.
+// The kinds of changes.
 const (
-	Object Kind = iota // its version or its home, or it was made or deleted
-	Key                // of its state
+	Object Kind = iota // the object was created or deleted, or its version or home changed
+	Key                // a state key changed
 	File
 	Jobs
-	Entry // was added to its log
+	Entry // an entry was added to the log
 )
 
 const (
-	keep      = time.Minute // that changes are remembered after somebody has asked for them
-	maxNumber = 1 << 14     // changes that are remembered
-	maxBytes  = 8 << 20     // of them
-	maxValue  = 1 << 10     // bytes of a key's value that are remembered
-	overhead  = 300         // bytes that a change takes beside its texts, about
+	keep      = time.Minute // how long changes are buffered after the last Follow
+	maxNumber = 1 << 14     // maximum number of buffered changes
+	maxBytes  = 8 << 20     // maximum total size of the buffered changes
+	maxValue  = 1 << 10     // size of the largest value that is buffered, in bytes
+	overhead  = 300         // approximate size of a change in bytes, excluding its strings
 )
 
-// Feed has the last changes of all objects. Each has a number, higher than those before it. Of several changes of the same thing
-// only the last one is remembered. A nil Feed remembers nothing. Its methods are safe for concurrent use.
+// Feed buffers the recent changes of all objects and numbers them in increasing order. It keeps only the last change to
+// each item. Publishing to a nil Feed does nothing. A Feed is safe for concurrent use.
 type Feed struct {
 	followed atomic.Bool
 
 	mu     sync.Mutex
-	asked  time.Time // when somebody has asked for changes
+	asked  time.Time // time of the last Follow
 	unused *time.Timer
-	list   []Change // one without an Object was followed by another of the same thing
+	list   []Change // a change without an Object has been superseded
 	first  uint64   // the number of list[0]
-	given  uint64   // the highest number that Follow or Since has given
+	given  uint64   // the highest number that Follow or Since has returned
 	newest map[changeKey]uint64
 	bytes  int
-	more   chan struct{} // closed at the next change; nil if nobody waits
+	more   chan struct{} // closed at the next change; nil if no client is waiting
 }
 
-// changeKey is what can change again and again.
+// changeKey identifies an item whose changes supersede each other.
 type changeKey struct {
 	object id.Object
 	kind   Kind
 	name   string
 }
 
-// Followed reports whether changes have to be told. It costs next to nothing.
+// Followed reports whether changes need to be published. It costs one atomic load.
 func (f *Feed) Followed() bool { return f != nil && f.followed.Load() }
 
-// Follow has changes remembered from now on, for a minute, and gives the number of the last one. Every later
-// change gets a higher number.
+// Follow enables buffering for the next minute and returns the number of the last change. Every later change gets a
+// higher number.
 func (f *Feed) Follow() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -82,7 +82,7 @@ func (f *Feed) Follow() uint64 {
 	return f.given
 }
 
-// expire ends what Follow has begun, unless somebody has asked since.
+// expire stops buffering, unless Follow has been called recently.
 func (f *Feed) expire() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -94,7 +94,8 @@ func (f *Feed) expire() {
 	f.forget()
 }
 
-// Forget is for changes that nobody can tell: whoever follows learns that he has missed something.
+// Forget discards all changes, so that followers learn that they have missed some. Call it after a change that cannot
+// be published.
 func (f *Feed) Forget() {
 	if !f.Followed() {
 		return
@@ -106,7 +107,7 @@ func (f *Feed) Forget() {
 }
 
 func (f *Feed) forget() {
-	f.first = f.last() + 2 // the number between is that of what is not known
+	f.first = f.last() + 2 // skip one number, which stands for the lost changes
 	f.list, f.newest, f.bytes = nil, map[changeKey]uint64{}, 0
 }
 
@@ -119,7 +120,7 @@ func (f *Feed) wake() {
 	}
 }
 
-// Publish adds a change, if somebody follows.
+// Publish adds a change if the feed has followers.
 func (f *Feed) Publish(c Change) {
 	if !f.Followed() {
 		return
@@ -135,7 +136,7 @@ func (f *Feed) Publish(c Change) {
 	f.wake()
 }
 
-// Touch tells that an object has another version or home, was made, or is gone.
+// Touch publishes that an object was created or removed, or has a new version or home.
 func (f *Feed) Touch(object id.Object) { f.Publish(Change{Object: object, Kind: Object}) }
 
 func (f *Feed) add(c *Change) {
@@ -144,7 +145,7 @@ func (f *Feed) add(c *Change) {
 	}
 	if c.Kind != Entry {
 		t := changeKey{c.Object, c.Kind, c.Name}
-		if before := f.newest[t]; before > f.given { // nobody has got that one yet
+		if before := f.newest[t]; before > f.given { // no client has seen it yet, so overwrite it
 			old := &f.list[before-f.first]
 			f.bytes += size(c) - size(old)
 			*old = *c
@@ -158,7 +159,7 @@ func (f *Feed) add(c *Change) {
 	f.bytes += size(c)
 }
 
-// drop empties the place of a change.
+// drop clears the slot of a change.
 func (f *Feed) drop(number uint64) {
 	c := &f.list[number-f.first]
 	if c.Object == "" {
@@ -179,15 +180,15 @@ func size(c *Change) int {
 	return n
 }
 
-// Page is what Since gives.
+// Page is the result of Since.
 type Page struct {
 	Changes []Change
-	Last    uint64          // the number of the last one
-	Missed  bool            // what came behind the number is not known any more; there is nothing else then
-	More    <-chan struct{} // closed at the next change; nil if there is one already
+	Last    uint64          // the number of the last change
+	Missed  bool            // changes after the requested number were lost; no other field is set
+	More    <-chan struct{} // closed at the next change; nil if more changes are already available
 }
 
-// Since gives the changes behind a number, in their order, up to so many and about so many bytes.
+// Since returns the changes after number, in order. It returns at most limit changes, with a total size of about bytes.
 func (f *Feed) Since(number uint64, limit, bytes int) (p Page) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -6,26 +6,26 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Health says what a station needs to answer calls, and whether it has it.
+// Health holds the results of a station's readiness checks.
 type Health struct {
-	Checks []Check // each of CheckPlugins, CheckStorage and CheckRegistry once, in this order, and CheckReplicas in a cluster
+	Checks []Check // CheckPlugins, CheckStorage and CheckRegistry in this order, plus CheckReplicas in a cluster
 }
 
-// Disk is the room on a disk, in bytes.
+// Disk is the free and total space of a disk, in bytes.
 type Disk struct{ Free, Total uint64 }
 
-// Check is one thing that a station needs.
+// Check is the result of one readiness check.
 type Check struct {
 	Name    string
-	Problem string // what is missing, one or several sentences; empty where nothing is
-	Minor   bool   // calls are answered all the same
+	Problem string // one or more sentences; empty if the check passed
+	Minor   bool   // the station still serves calls if the check fails
 }
 
-// What is checked.
+// The names of the checks.
 const (
-	CheckPlugins  = "plugins"     // all are up and well
-	CheckStorage  = "storage"     // it takes changes
-	CheckRegistry = "registry"    // it takes changes: of source versions, and in a cluster of its members
+	CheckPlugins  = "plugins"     // all plugins are running and healthy
+	CheckStorage  = "storage"     // storage accepts writes
+	CheckRegistry = "registry"    // the registry accepts new versions and, in a cluster, membership changes
 	CheckReplicas = "replication" // the station has caught up with its peers since it started
 )
 
@@ -39,8 +39,8 @@ func (h Health) Check(name string) *Check {
 	return nil
 }
 
-// Ready gives nil where the station answers calls, else errs.Unavailable (not_ready) that says
-// what is missing.
+// Ready returns nil if the station can serve calls. Otherwise it returns errs.Unavailable (not_ready), with the failed
+// checks in the message.
 func (h Health) Ready() error {
 	var missing []string
 	for _, c := range h.Checks {

@@ -6,37 +6,37 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Summary says whether all is well, on all stations of the cluster.
+// Summary is the overall health of all stations in the cluster.
 type Summary struct {
-	Grade    Grade  // the worst of the reasons; OK if there is none
-	Sentence string // for people
+	Grade    Grade  // the worst grade of the reasons; OK if there are none
+	Sentence string // a human-readable summary
 	Reasons  []Reason
-	Others   int // reasons that are not listed
+	Others   int // number of reasons omitted from Reasons
 }
 
-// Grade says how well something is.
+// Grade is the severity of a problem.
 type Grade string
 
-// The grades.
+// The grades, from best to worst.
 const (
 	OK       Grade = "ok"
-	Warning  Grade = "warning"  // somebody should look at it some time
-	Critical Grade = "critical" // calls or jobs fail, or will soon
+	Warning  Grade = "warning"  // needs attention eventually
+	Critical Grade = "critical" // calls or jobs are failing, or soon will
 )
 
-// Reason is one thing that is not well.
+// Reason describes one health problem.
 type Reason struct {
 	Kind    ReasonKind `json:"kind"`
 	Grade   Grade      `json:"grade"`
-	Object  id.Object  `json:"object,omitempty"` // that it is about; empty for none
-	Station id.Station `json:"station"`          // that it is about, or that has noticed it
+	Object  id.Object  `json:"object,omitempty"` // the affected object, if any
+	Station id.Station `json:"station"`          // the station that is affected or that noticed the problem
 	Problem string     `json:"problem"`          // what is wrong
-	Advice  string     `json:"advice,omitempty"` // which command helps; empty if none does
-	Since   time.Time  `json:"since,omitzero"`   // zero if nobody knows
-	Weight  uint64     `json:"weight,omitempty"` // of two reasons of a kind and grade the heavier is worse
+	Advice  string     `json:"advice,omitempty"` // a command that helps, if any
+	Since   time.Time  `json:"since,omitzero"`   // zero if unknown
+	Weight  uint64     `json:"weight,omitempty"` // orders reasons of the same kind and grade; higher is worse
 }
 
-// Text says what is wrong, and which command helps.
+// Text returns the problem followed by the advice.
 func (r *Reason) Text() string {
 	if r.Advice == "" {
 		return r.Problem
@@ -44,21 +44,21 @@ func (r *Reason) Text() string {
 	return r.Problem + " " + r.Advice
 }
 
-// ReasonKind says what is not well.
+// ReasonKind classifies a health problem.
 type ReasonKind string
 
-// The kinds, the worst first.
+// The kinds of problems, most severe first.
 const (
-	ReasonPlugin   ReasonKind = "plugin"      // is down or not well
-	ReasonDisk     ReasonKind = "disk"        // has little room
-	ReasonStation  ReasonKind = "station"     // does not answer
-	ReasonCluster  ReasonKind = "cluster"     // has no leader, or a station takes no full part in it
-	ReasonErrors   ReasonKind = "errors"      // calls of an object fail
-	ReasonJobs     ReasonKind = "jobs"        // of an object have failed permanently
+	ReasonPlugin   ReasonKind = "plugin"      // a plugin is down or unhealthy
+	ReasonDisk     ReasonKind = "disk"        // the disk is almost full
+	ReasonStation  ReasonKind = "station"     // a station does not respond
+	ReasonCluster  ReasonKind = "cluster"     // the cluster has no leader, or a station does not fully participate
+	ReasonErrors   ReasonKind = "errors"      // calls of an object are failing
+	ReasonJobs     ReasonKind = "jobs"        // jobs of an object have failed permanently
 	ReasonEmails   ReasonKind = "email"       // the station refused to send an object's emails
-	ReasonWaiting  ReasonKind = "waiting"     // calls of an object wait for long
-	ReasonEarlier  ReasonKind = "past_errors" // calls of an object failed within a day, but not now
-	ReasonScript   ReasonKind = "script"      // an object does not run what its file holds
+	ReasonWaiting  ReasonKind = "waiting"     // calls of an object have been waiting for a long time
+	ReasonEarlier  ReasonKind = "past_errors" // calls of an object failed within the last day, but not recently
+	ReasonScript   ReasonKind = "script"      // an object does not run the content of its script file
 	ReasonReplicas ReasonKind = "replication" // a station's replicas are behind
 	ReasonCPU      ReasonKind = "cpu"         // a station's CPUs are saturated
 )

@@ -1,4 +1,5 @@
-// Package health says how a station is: whether it has what it needs, what it counts, and how busy its machine is.
+// Package health evaluates the health of a station: its readiness, its problems, its process metrics and the load of
+// its machine.
 package health
 
 import (
@@ -9,8 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Of says whether a station has what it needs, from how its plugins are. That the storage takes changes
-// is what it says itself: it knows of a full disk from its own work. registry is the health of the cluster.
+// Of derives the readiness checks from the status of the plugins. The storage check relies on the plugin's own report,
+// because storage notices a full disk when it writes. registry is the health of the cluster.
 func Of(list []pluginhost.Status, registry plugin.Health) Health {
 	var plugins, store []string
 	for i := range list {
@@ -30,7 +31,7 @@ func Of(list []pluginhost.Status, registry plugin.Health) Health {
 	health := Health{Checks: []Check{
 		{Name: CheckPlugins, Problem: strings.Join(plugins, " ")},
 		{Name: CheckStorage, Problem: strings.Join(store, " ")},
-		{Name: CheckRegistry, Minor: true}, // or a load balancer would drop all stations when their leader dies
+		{Name: CheckRegistry, Minor: true}, // minor, or a load balancer would drop all stations when the leader dies
 	}}
 	if !registry.OK {
 		health.Check(CheckRegistry).Problem = Ended(registry.Problem)
@@ -38,7 +39,7 @@ func Of(list []pluginhost.Status, registry plugin.Health) Health {
 	return health
 }
 
-// describeUnhealthy says of a plugin what is wrong with it, and how often that has been so.
+// describeUnhealthy describes a plugin's problem and how often the plugin was restarted.
 func describeUnhealthy(p *pluginhost.Status) string {
 	times := ""
 	switch p.Restarts {
@@ -58,7 +59,7 @@ func state(p *pluginhost.Status) string {
 	return "unhealthy"
 }
 
-// Ended ends a text that may have no end.
+// Ended appends a period to s unless s is empty or already ends a sentence.
 func Ended(s string) string {
 	if s == "" || strings.ContainsAny(s[len(s)-1:], ".!?") {
 		return s

@@ -16,32 +16,33 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Load is how busy a machine is, in percent.
+// Load is the resource usage of a machine, in percent.
 type Load struct {
-	Processors float64 // in use
-	Own        float64 // of them, by this station's processes
-	Memory     float64 // in use
+	Processors float64 // total CPU usage
+	Own        float64 // CPU usage of this station's processes
+	Memory     float64 // memory usage
 }
 
-// Machine measures how busy the machine is.
+// Machine measures the load of the machine.
 type Machine struct {
 	plugins func() []pluginhost.Status
 
 	mu    sync.Mutex
 	taken time.Time
-	used  map[int]float64 // seconds of processors that each of the station's processes had used by then
-	now   Load            // of processors, in the time before that
-	busy  time.Time       // since when the processors have no time left; zero if they have some
+	used  map[int]float64 // CPU seconds of each station process at the last measurement, by PID
+	now   Load            // the last measurement
+	busy  time.Time       // when the CPUs became saturated; zero if they are not
 }
 
-// NewMachine begins to measure.
+// NewMachine returns a Machine and takes the first measurement.
 func NewMachine(plugins func() []pluginhost.Status) *Machine {
 	m := &Machine{plugins: plugins}
 	m.measure(context.Background(), time.Now())
 	return m
 }
 
-// Load gives what is in use, of the processors since the measurement before. It is measured once a second at most.
+// Load returns the current load. CPU usage is averaged since the previous measurement. Load measures at most once per
+// second.
 func (m *Machine) Load(ctx context.Context) Load {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -51,10 +52,10 @@ func (m *Machine) Load(ctx context.Context) Load {
 	return m.now
 }
 
-// full is how many percent of the processors are in use if nothing is left of them: some always go to nobody.
+// full is the CPU usage, in percent, that counts as saturated. Even a saturated machine shows some idle time.
 const full = 95
 
-// Busy says since when the processors of the machine have no time left; zero if they have some.
+// Busy returns the time at which the CPUs became saturated, or zero if they are not.
 func (m *Machine) Busy(ctx context.Context) time.Time {
 	m.Load(ctx)
 	m.mu.Lock()
@@ -62,7 +63,7 @@ func (m *Machine) Busy(ctx context.Context) time.Time {
 	return m.busy
 }
 
-// Watch has Busy notice when the processors become busy, until ctx ends.
+// Watch samples the load periodically until ctx is done, so that Busy knows when saturation began.
 func (m *Machine) Watch(ctx context.Context) {
 	for ctx.Err() == nil {
 		m.Load(ctx)
@@ -73,7 +74,7 @@ func (m *Machine) Watch(ctx context.Context) {
 	}
 }
 
-// note notes how busy the processors were since a time.
+// note records the CPU usage for the period that started at since.
 func (m *Machine) note(percent float64, since time.Time) {
 	switch m.now.Processors = percent; {
 	case percent < full:
@@ -83,12 +84,12 @@ func (m *Machine) note(percent float64, since time.Time) {
 	}
 }
 
-// measure keeps what was, where the system does not tell.
+// measure takes a measurement. It keeps the previous value of anything that the system does not report.
 func (m *Machine) measure(ctx context.Context, now time.Time) {
 	if v, err := mem.VirtualMemoryWithContext(ctx); err == nil {
 		m.now.Memory = percent(v.UsedPercent)
 	}
-	if all, err := cpu.PercentWithContext(ctx, 0, false); err == nil && len(all) == 1 { // since the call before
+	if all, err := cpu.PercentWithContext(ctx, 0, false); err == nil && len(all) == 1 { // usage since the previous call
 		m.note(percent(all[0]), m.taken)
 	}
 	own := m.own(ctx)
@@ -98,8 +99,8 @@ func (m *Machine) measure(ctx context.Context, now time.Time) {
 	m.taken = now
 }
 
-// own gives the seconds of processors that the station's processes have used since they were
-// measured last. What a process used before it was seen first does not count.
+// own returns the CPU seconds that the station's processes have used since the last measurement. It ignores the time
+// that a process used before it was first seen.
 func (m *Machine) own(ctx context.Context) (seconds float64) {
 	pids := []int{os.Getpid()}
 	for _, s := range m.plugins() {
@@ -121,7 +122,7 @@ func (m *Machine) own(ctx context.Context) (seconds float64) {
 	return seconds
 }
 
-// MeasureDisk says how much room there is on the disk of a folder, for those who are not root.
+// MeasureDisk returns the space on the disk that holds folder. Free excludes the space reserved for root.
 func MeasureDisk(ctx context.Context, folder string) (Disk, error) {
 	u, err := disk.UsageWithContext(ctx, folder)
 	if err != nil {
@@ -130,5 +131,5 @@ func MeasureDisk(ctx context.Context, folder string) (Disk, error) {
 	return Disk{Free: u.Free, Total: u.Total}, nil
 }
 
-// percent keeps a tenth, within 0 and 100.
+// percent clamps p to the range 0 to 100 and rounds it to one decimal place.
 func percent(p float64) float64 { return math.Round(10*min(100, max(0, p))) / 10 }

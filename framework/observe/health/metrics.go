@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Measure shows what the plugins report, and what the system knows of the station's processes. A plugin
-// that does not answer in two seconds is shown as down.
+// Measure adds the metrics of the plugins and of the station's processes to page. A plugin that did not respond within
+// two seconds is shown as down.
 func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger, page *metrics.Page) {
 	showProcess(ctx, page, "kernel", os.Getpid(), plugin.ReadRuntime())
 	named := map[string]int{}
@@ -22,7 +22,7 @@ func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger,
 		r := &reports[i]
 		s, kind := &r.Status, string(r.Status.Spec.Kind)
 		name, process := s.Spec.Name, kind+"/"+s.Spec.Name
-		if named[process]++; named[process] > 1 { // two transports of one name are two series
+		if named[process]++; named[process] > 1 { // transports with the same name need separate series
 			count := "#" + strconv.Itoa(named[process])
 			name, process = name+count, process+count
 		}
@@ -34,7 +34,8 @@ func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger,
 			log.Debug("cannot collect a plugin's metrics", "kind", kind, "plugin", name, "error", r.Err)
 		}
 		page.Gauge("station_plugin_up", "Whether a plugin is healthy and responding.", up, "kind", kind, "plugin", name)
-		page.Counter("station_plugin_restarts_total", "How often a plugin was started again, in vain too.", float64(s.Restarts), "kind", kind, "plugin", name)
+		page.Counter("station_plugin_restarts_total", "How often a plugin was started again, in vain too.",
+			float64(s.Restarts), "kind", kind, "plugin", name)
 		for j := range r.Metrics {
 			page.Metric("station_"+kind+"_"+r.Metrics[j].Name, &r.Metrics[j], "plugin", name)
 		}
@@ -44,8 +45,8 @@ func Measure(ctx context.Context, reports []pluginhost.Report, log *slog.Logger,
 	}
 }
 
-// showProcess asks the system for a process. What it does not tell, or of one that has just ended, is left
-// out: the metrics of the others count.
+// showProcess adds the metrics of one process. It omits values that are unavailable, as for a process that has just
+// exited, so that the other metrics are still served.
 func showProcess(ctx context.Context, page *metrics.Page, name string, pid int, r plugin.Runtime) {
 	p := process.Process{Pid: int32(pid)}
 	if t, err := p.TimesWithContext(ctx); err == nil {
@@ -58,10 +59,11 @@ func showProcess(ctx context.Context, page *metrics.Page, name string, pid int, 
 		page.Gauge("station_process_open_fds", "Descriptors that a process has open.", float64(n), "process", name)
 	}
 	if r == (plugin.Runtime{}) {
-		return // it has not answered, or is no Go program
+		return // the plugin did not respond, or is not written in Go
 	}
 	page.Gauge("station_process_goroutines", "Goroutines of a process.", float64(r.Goroutines), "process", name)
 	page.Gauge("station_process_heap_bytes", "Bytes of objects on the heap of a process.", float64(r.Heap), "process", name)
 	page.Gauge("station_process_go_memory_bytes", "Bytes that Go has of the system in a process.", float64(r.Memory), "process", name)
-	page.Counter("station_process_gc_cycles_total", "Rounds of the garbage collector in a process.", float64(r.Collections), "process", name)
+	page.Counter("station_process_gc_cycles_total", "Rounds of the garbage collector in a process.",
+		float64(r.Collections), "process", name)
 }

@@ -7,13 +7,13 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Reasons says what a station lacks.
+// Reasons converts the failed readiness checks to health problems.
 func Reasons(h Health) (all []Reason) {
 	kinds := map[string]ReasonKind{
 		CheckPlugins: ReasonPlugin, CheckStorage: ReasonPlugin, CheckRegistry: ReasonCluster, CheckReplicas: ReasonReplicas,
 	}
 	for _, c := range h.Checks {
-		if c.Problem == "" || c.Name == CheckStorage { // its plugin is not well then
+		if c.Problem == "" || c.Name == CheckStorage { // CheckPlugins already reports an unhealthy storage plugin
 			continue
 		}
 		r := Reason{Kind: kinds[c.Name], Grade: Critical, Problem: c.Problem}
@@ -25,13 +25,14 @@ func Reasons(h Health) (all []Reason) {
 	return all
 }
 
-// A disk is almost full if less than a part of it is free, and less than some bytes: a twentieth of a large one is much.
+// A disk is almost full if its free space is below both a fraction of its size and an absolute amount. The fraction
+// alone would be too much on a large disk.
 const (
 	lowPart, lowBytes         = 10, 20 << 30
 	veryLowPart, veryLowBytes = 20, 5 << 30
 )
 
-// DiskReasons says whether the disk of the data folder is almost full. err is why nobody knows.
+// DiskReasons reports a problem if the disk of the data folder is almost full. err is the error from measuring it.
 func DiskReasons(d Disk, err error) []Reason {
 	r := Reason{Kind: ReasonDisk, Grade: Warning}
 	switch {
@@ -43,15 +44,16 @@ func DiskReasons(d Disk, err error) []Reason {
 	case d.Free < veryLowBytes && d.Free < d.Total/veryLowPart:
 		r.Grade = Critical
 	}
-	r.Problem = fmt.Sprintf("The disk of the data folder has %d MiB left, of %d. If it is full, the station saves nothing and calls fail. Make room: "+
-		"\"station ls -l\" says what objects take, and log_retention removes old log entries.", d.Free>>20, d.Total>>20)
+	r.Problem = fmt.Sprintf(
+		"The disk of the data folder has %d MiB left, of %d. If it is full, the station saves nothing and calls fail. Make room: "+
+			"\"station ls -l\" says what objects take, and log_retention removes old log entries.", d.Free>>20, d.Total>>20)
 	return []Reason{r}
 }
 
-// busyTime is how long the processors must be busy until people hear of it.
+// busyTime is how long the CPUs must be saturated before that is reported.
 const busyTime = time.Minute
 
-// BusyReasons says whether the processors of the machine are busy for long. since is zero if they are not busy.
+// BusyReasons reports a problem if the CPUs have been saturated for a long time. since is the result of Machine.Busy.
 func BusyReasons(since time.Time) []Reason {
 	if since.IsZero() || time.Since(since) < busyTime {
 		return nil
@@ -63,7 +65,7 @@ func BusyReasons(since time.Time) []Reason {
 	}}
 }
 
-// Duration writes how long something lasts as people say it.
+// Duration formats d in whole seconds, minutes or hours, such as "3 minutes".
 func Duration(d time.Duration) string {
 	n, unit := d/time.Second, "second"
 	switch {
@@ -78,7 +80,7 @@ func Duration(d time.Duration) string {
 	return fmt.Sprintf("%d %ss", n, unit)
 }
 
-// EarlierReason says when calls of an object failed that does not fail now.
+// EarlierReason reports the past failures of an object that is no longer failing.
 func EarlierReason(object id.Object, count uint64, first, last, now time.Time) Reason {
 	failed := fmt.Sprintf("A call or job of %s failed", object)
 	if count > 1 {
@@ -90,12 +92,12 @@ func EarlierReason(object id.Object, count uint64, first, last, now time.Time) R
 	}
 }
 
-// ErrorsAdvice says how to learn why calls of an object failed.
+// ErrorsAdvice returns the advice for an object whose calls have failed.
 func ErrorsAdvice(object id.Object) string {
 	return fmt.Sprintf("\"station logs %s --level error\" says why.", object)
 }
 
-// EmailReason says when the station refused mails of an object, and why the last one.
+// EmailReason reports that the station refused to send emails of an object. why is the reason for the last refusal.
 func EmailReason(object id.Object, count uint64, first, last, now time.Time, why string) Reason {
 	failed := fmt.Sprintf("An email from %s was not sent", object)
 	if count > 1 {
@@ -107,7 +109,7 @@ func EmailReason(object id.Object, count uint64, first, last, now time.Time, why
 	}
 }
 
-// span says when something happened so many times, by the clock of the station.
+// span describes when count events occurred, in the station's local time.
 func span(count uint64, first, last, now time.Time) string {
 	at := day(last, now) + last.Format(" at 15:04 MST")
 	if count == 1 {
@@ -116,7 +118,7 @@ func span(count uint64, first, last, now time.Time) string {
 	return fmt.Sprintf("since %s%s, the last one %s", day(first, now), first.Format(" at 15:04"), at)
 }
 
-// day names the day of a time as people do.
+// day returns "today", "yesterday" or the date of t.
 func day(t, now time.Time) string {
 	switch date := t.Format(time.DateOnly); date {
 	case now.Format(time.DateOnly):

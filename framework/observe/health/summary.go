@@ -7,10 +7,11 @@ import (
 	"strings"
 )
 
-// maxReasons is how many reasons a Summary lists.
+// maxReasons is the maximum number of reasons in a Summary.
 const maxReasons = 100
 
-// phrases say what is not well, the worst first: with the name of the one object or station that it is about, or the number of several.
+// phrases describe each kind of problem, most severe first. one takes the name of the affected object or station, and
+// many takes their number.
 var phrases = []struct {
 	kind      ReasonKind
 	one, many string
@@ -29,10 +30,10 @@ var phrases = []struct {
 	{ReasonCPU, "CPU usage on %s is high", "CPU usage on %d stations is high"},
 }
 
-// maxPhrases is how many a sentence has.
+// maxPhrases is the maximum number of kinds that a sentence names.
 const maxPhrases = 3
 
-// Summarize puts the reasons of all stations in their order, and makes a sentence of them.
+// Summarize sorts and deduplicates the reasons of all stations, and summarizes them in one sentence.
 func Summarize(reasons []Reason) Summary {
 	slices.SortFunc(reasons, worse)
 	type subject struct {
@@ -40,7 +41,7 @@ func Summarize(reasons []Reason) Summary {
 		name string
 	}
 	told := map[subject]bool{}
-	reasons = slices.DeleteFunc(reasons, func(r Reason) bool { // two stations may have seen calls of an object that has moved
+	reasons = slices.DeleteFunc(reasons, func(r Reason) bool { // two stations may report an object that has moved
 		s := subject{r.Kind, Subject(&r)}
 		again := told[s] || r.Kind == ReasonEarlier && told[subject{ReasonErrors, s.name}]
 		told[s] = true
@@ -53,13 +54,16 @@ func Summarize(reasons []Reason) Summary {
 	return Summary{Grade: reasons[0].Grade, Sentence: Sentence(reasons), Reasons: reasons[:listed], Others: len(reasons) - listed}
 }
 
-// Subject names what a reason is about: an object, or else a station.
+// Subject returns the object that a reason concerns, or else its station.
 func Subject(r *Reason) string {
 	return cmp.Or(string(r.Object), string(r.Station))
 }
 
 func worse(a, b Reason) int {
-	return cmp.Or(-cmp.Compare(rank(a.Grade), rank(b.Grade)), cmp.Compare(kindRank(a.Kind), kindRank(b.Kind)), -cmp.Compare(a.Weight, b.Weight),
+	return cmp.Or(
+		-cmp.Compare(rank(a.Grade), rank(b.Grade)),
+		cmp.Compare(kindRank(a.Kind), kindRank(b.Kind)),
+		-cmp.Compare(a.Weight, b.Weight),
 		cmp.Compare(a.Object, b.Object), cmp.Compare(a.Station, b.Station))
 }
 
@@ -76,7 +80,7 @@ func kindRank(kind ReasonKind) int {
 	return len(phrases)
 }
 
-// Sentence says in a few words what is wrong, from reasons in their order. Each is about something else.
+// Sentence summarizes reasons, which must be sorted, deduplicated and not empty.
 func Sentence(reasons []Reason) string {
 	var kinds []ReasonKind
 	count := map[ReasonKind]int{}
@@ -91,7 +95,7 @@ func Sentence(reasons []Reason) string {
 	for _, kind := range kinds[:min(len(kinds), maxPhrases)] {
 		at := kindRank(kind)
 		switch {
-		case at == len(phrases): // a newer station has noticed it
+		case at == len(phrases): // an unknown kind, reported by a newer station
 			parts = append(parts, "there is a problem with "+name[kind])
 		case count[kind] == 1:
 			parts = append(parts, fmt.Sprintf(phrases[at].one, name[kind]))

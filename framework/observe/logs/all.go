@@ -10,10 +10,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// cursor is a place in the order of time, and the cursor that says it.
+// cursor is a position in the merged log.
 type cursor struct {
-	micro uint64 // microseconds since 1970
-	given uint64 // entries of that time that were given
+	micro uint64 // Unix time in microseconds
+	given uint64 // number of entries with that time that were already returned
 }
 
 func (p cursor) String() string { return fmt.Sprintf("%d.%d", p.micro, p.given) }
@@ -27,10 +27,11 @@ func parseCursor(s string) (p cursor, err error) {
 
 func micro(t time.Time) uint64 { return uint64(max(t.UnixMicro(), 0)) }
 
-// all reads a page of the logs of all objects and modules, in the order of time. What is written between two pages may be missing in the later ones.
+// all reads a page of the logs of all objects and modules, in time order. Entries written between two reads may be
+// missing from later pages.
 //
-// If the clock was put back, pages that begin with the newest entry may leave out entries of the
-// hours that came twice; those that begin with the oldest leave out none.
+// If the clock was set back, newest-first pages may omit entries from the repeated period. Oldest-first pages omit
+// none.
 func (r *Reader) all(ctx context.Context, q storage.LogsQuery) (Page, error) {
 	if err := storage.CheckLogs(&q); err != nil {
 		return Page{}, err

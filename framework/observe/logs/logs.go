@@ -1,5 +1,5 @@
-// Package logs reads the logs of a station's objects: the log of one object, or all logs as one (all.go). It keeps no log of
-// its own: what it gives is read from storage.
+// Package logs reads object logs from storage, either for one object or merged across all objects. It stores nothing
+// itself.
 package logs
 
 import (
@@ -10,33 +10,33 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Store is where logs are read.
+// Store is the part of storage that a Reader uses.
 type Store interface {
 	Logs(ctx context.Context, q storage.LogsQuery) (storage.LogsPage, error)
 }
 
-// Objects says which objects there are.
+// Objects lists the objects that have logs.
 type Objects interface {
-	Logged() []id.Object           // all that have a log: objects in service, and modules
-	HasLog(object id.Object) error // errs.NotFound, or errs.Invalid for what is no id
+	Logged() []id.Object           // returns the objects in service and the modules
+	HasLog(object id.Object) error // returns errs.NotFound for an unknown object, errs.Invalid for a malformed ID
 }
 
-// Reader reads the logs of a station. Its methods may run at the same time.
+// Reader reads the logs of a station. It is safe for concurrent use.
 type Reader struct {
 	store   Store
 	objects Objects
-	reads   chan struct{} // held while logs are read
+	reads   chan struct{} // semaphore for merged reads
 }
 
-// maxReads is how many pages are read at once: each may hold some MiB.
+// maxReads limits concurrent merged reads, each of which may hold several MiB.
 const maxReads = 16
 
-// New gives a Reader.
+// New returns a Reader that reads from store.
 func New(store Store, objects Objects) *Reader {
 	return &Reader{store: store, objects: objects, reads: make(chan struct{}, maxReads)}
 }
 
-// Read reads a page of an object's log, or of the logs of all objects and modules where the query names none.
+// Read returns a page of an object's log. If q.Object is empty, it merges the logs of all objects and modules.
 func (r *Reader) Read(ctx context.Context, q storage.LogsQuery) (Page, error) {
 	if q.Object == "" {
 		return r.all(ctx, q)
@@ -48,7 +48,7 @@ func (r *Reader) Read(ctx context.Context, q storage.LogsQuery) (Page, error) {
 	return Page{Entries: entries(p.Entries), Next: p.Next, Scanned: p.Scanned}, err
 }
 
-// entries gives those of one log, which need not name its object.
+// entries converts the entries of a single log. It leaves Object empty.
 func entries(list []storage.Entry) []Entry {
 	all := make([]Entry, len(list))
 	for i, e := range list {
@@ -57,7 +57,7 @@ func entries(list []storage.Entry) []Entry {
 	return all
 }
 
-// acquire waits until a page may be read; leave lets the next one begin.
+// acquire waits for a read slot. The caller must call leave to release it.
 func (r *Reader) acquire(ctx context.Context) (leave func(), err error) {
 	select {
 	case r.reads <- struct{}{}:

@@ -13,29 +13,29 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// merge reads several logs as one, in the order of time. Entries of one log keep their order: one that comes later with an earlier
-// time counts as of the time of the entry before it.
+// merge performs a k-way merge of logs by time. The entries of each log keep their order: an entry whose time is out of
+// order is ranked with the entry before it.
 type merge struct {
 	store     Store
-	orderMask uint64                 // 0 for the oldest entry first; all bits for the newest, as the highest time is the lowest rank then
-	limit     int                    // entries that are read of a log at once
-	logs      *btree.BTreeG[*oneLog] // that are not at their end, by the ranks of their next entries
+	orderMask uint64                 // XORed with a time to get its rank: 0 for oldest first, all ones for newest first
+	limit     int                    // maximum number of entries read from a log at once
+	logs      *btree.BTreeG[*oneLog] // unfinished logs, ordered by the rank of their next entry
 }
 
-// oneLog is a log that is being read.
+// oneLog is the read position in one log.
 type oneLog struct {
-	q       storage.LogsQuery // for entries
-	entries []storage.Entry   // read and not given yet; they are read if there are none
-	after   string            // cursor of what follows them
-	next    uint64            // rank of the next entry: its time in microseconds, turned round by merge.orderMask
+	q       storage.LogsQuery // the query that returned entries
+	entries []storage.Entry   // read but not yet returned; if empty, q is run again
+	after   string            // storage cursor after entries
+	next    uint64            // rank of the next entry: its time in microseconds XOR merge.orderMask
 }
 
 const (
-	readers  = 32      // logs that are read at the same time
-	smallest = 4 << 10 // bytes of an entry that is kept until it is its turn, however many logs there are
+	readers  = 32      // number of logs that are read concurrently
+	smallest = 4 << 10 // a first entry of up to this many bytes stays in memory, however many logs there are
 )
 
-// open begins with the first entries that a query finds in the logs of objects.
+// open reads the first entries that match q from the log of each object.
 func (m *merge) open(ctx context.Context, objects []id.Object, q storage.LogsQuery) error {
 	m.logs = btree.NewBTreeG(func(a, b *oneLog) bool {
 		return cmp.Or(cmp.Compare(a.next, b.next), cmp.Compare(a.q.Object, b.q.Object)) < 0
@@ -48,7 +48,7 @@ func (m *merge) open(ctx context.Context, objects []id.Object, q storage.LogsQue
 			l.q.Object = object
 			err := m.read(reading, l)
 			if len(l.entries) > 0 && sizeOf(&l.entries[0]) > smallest {
-				l.entries = nil // it is read again
+				l.entries = nil // read it again when it is needed
 			}
 			return err
 		})
@@ -60,11 +60,11 @@ func (m *merge) open(ctx context.Context, objects []id.Object, q storage.LogsQue
 	return err
 }
 
-// read reads the next entries of a log, of which all others were given.
+// read fetches the next entries of a log whose buffer is empty.
 func (m *merge) read(ctx context.Context, l *oneLog) error {
 	for {
 		page, err := m.store.Logs(ctx, l.q)
-		if errs.Is(err, errs.Invalid) && l.q.Cursor != "" { // the object was deleted meanwhile, or its log edited
+		if errs.Is(err, errs.Invalid) && l.q.Cursor != "" { // the object was deleted or its log was edited in the meantime
 			return nil
 		}
 		if err != nil {
@@ -82,13 +82,13 @@ func (m *merge) read(ctx context.Context, l *oneLog) error {
 	}
 }
 
-// put puts a log where its next entry belongs.
+// put inserts a log at the rank of its next entry.
 func (m *merge) put(l *oneLog) {
 	l.next = max(l.next, micro(l.entries[0].Time)^m.orderMask)
 	m.logs.Set(l)
 }
 
-// next gives the next entry; ok is false if it had to be read first.
+// next returns the next entry. ok is false if it only refilled a buffer; the caller then tries again.
 func (m *merge) next(ctx context.Context) (e Entry, ok bool, err error) {
 	l, _ := m.logs.PopMin()
 	if ok = len(l.entries) > 0; ok {
@@ -101,18 +101,18 @@ func (m *merge) next(ctx context.Context) (e Entry, ok bool, err error) {
 		}
 		l.q.Cursor = l.after
 	}
-	l.q.Limit = min(2*l.q.Limit, m.limit) // so what is read and not given is no more than what was given
+	l.q.Limit = min(2*l.q.Limit, m.limit) // doubling keeps the read-ahead within the amount already returned
 	return e, ok, m.read(ctx, l)
 }
 
-// A page ends after so much work, also if nothing was found.
+// Limits on the work for one page. A page ends at a limit even if no entry has matched.
 const (
-	maxScanned = 100_000 // entries
-	maxBytes   = 4 << 20 // of entries that were found
+	maxScanned = 100_000 // entries scanned
+	maxBytes   = 4 << 20 // total size of the matching entries
 	maxTime    = time.Second
 )
 
-// page gives entries behind a place that pass the filter of q. Next is empty if no others follow.
+// page returns the entries after from that match the filter of q. Next is empty on the last page.
 func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from cursor) (page Page, err error) {
 	filter, began, size := storage.NewLogFilter(q), time.Now(), 0
 	at := cursor{micro: from.micro}
@@ -122,7 +122,8 @@ func (m *merge) page(ctx context.Context, q *storage.LogsQuery, from cursor) (pa
 			page.Next = ""
 			return page, nil
 		}
-		if page.Scanned > 0 && (len(page.Entries) >= q.Limit || page.Scanned >= maxScanned || size >= maxBytes || page.Scanned%256 == 0 && time.Since(began) > maxTime) {
+		if page.Scanned > 0 && (len(page.Entries) >= q.Limit || page.Scanned >= maxScanned || size >= maxBytes ||
+			page.Scanned%256 == 0 && time.Since(began) > maxTime) {
 			return page, nil
 		}
 		when := l.next ^ m.orderMask

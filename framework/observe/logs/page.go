@@ -5,15 +5,15 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Entry is an entry of a log.
+// Entry is a log entry.
 type Entry struct {
-	Object id.Object // that wrote it, among entries of all objects
+	Object id.Object // the object that wrote the entry; set only in merged logs
 	storage.Entry
 }
 
-// Page is a page of a log, or of those of all objects.
+// Page is a page of one log, or of the merged logs of all objects.
 type Page struct {
 	Entries []Entry
-	Next    string // the Cursor of what follows; empty on the last page
-	Scanned int    // entries looked at
+	Next    string // the Cursor for the next page; empty on the last page
+	Scanned int    // number of entries examined
 }

@@ -1,7 +1,5 @@
-// Package metrics is what a station counts of its own work, and how that and
-// what its plugins report becomes a page that Prometheus reads. It is told of
-// calls and commits, decides nothing, and its labels are bounded whatever
-// objects there are and whatever they answer.
+// Package metrics counts a station's calls and commits, and renders them with the plugins' metrics as a Prometheus
+// page. Label cardinality is bounded, regardless of which objects exist and how they respond.
 package metrics
 
 import (
@@ -15,19 +13,18 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// MaxClasses is how many folders have a class of their own; objects of others
-// share the class Other.
+// MaxClasses is the maximum number of folders with their own class. Objects in further folders share the class Other.
 const MaxClasses = 20
 
-// The classes that no folder can have: ids begin with a letter or a digit.
+// Reserved class names. They cannot collide with a folder, because IDs start with a letter or a digit.
 const (
-	Root    = "."        // scripts that are in no folder
+	Root    = "."        // scripts at the top level
 	Other   = "_other"   // folders beyond MaxClasses
-	Unknown = "_unknown" // calls of what is no object in service
+	Unknown = "_unknown" // calls of objects that are not in service
 )
 
-// Calls counts calls by the class of their object, which is the first folder of
-// its script's path. A nil *Calls counts nothing.
+// Calls counts calls by class, which is the first folder in the path of the object's script. A nil *Calls counts
+// nothing.
 type Calls struct {
 	root, other, unknown *Class
 
@@ -35,13 +32,12 @@ type Calls struct {
 	folders map[string]*Class
 }
 
-// NewCalls gives a Calls that has counted nothing.
+// NewCalls returns a Calls with all counters at zero.
 func NewCalls() *Calls {
 	return &Calls{root: &Class{name: Root}, other: &Class{name: Other}, unknown: &Class{name: Unknown}, folders: map[string]*Class{}}
 }
 
-// Class gives the class of a script's path: that of Unknown where it is empty,
-// nil for a nil Calls.
+// Class returns the class for a script path, or the Unknown class if path is empty. It returns nil if c is nil.
 func (c *Calls) Class(path string) *Class {
 	if c == nil {
 		return nil
@@ -66,7 +62,7 @@ func (c *Calls) Class(path string) *Class {
 	return class
 }
 
-// all gives every class.
+// all returns every class.
 func (c *Calls) all() []*Class {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
@@ -77,7 +73,7 @@ func (c *Calls) all() []*Class {
 	return list
 }
 
-// methods are those that an object answers; anything else is counted as the last.
+// methods are the values of the method label. Any other method is counted as the last entry.
 var methods = [...]string{"GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS", "other"}
 
 func methodIndex(method string) int {
@@ -87,26 +83,26 @@ func methodIndex(method string) int {
 	return len(methods) - 1
 }
 
-// outcomes is above the number of kinds of errors, and one for none.
+// outcomes is an upper bound on the number of error kinds, plus one for success.
 const outcomes = 40
 
 // Class counts the calls of one class. A nil *Class counts nothing.
 type Class struct {
 	name string
-	by   [len(methods)]atomic.Pointer[tally] // nil until there was a call
+	by   [len(methods)]atomic.Pointer[tally] // nil until the first call with that method
 }
 
 // tally counts the calls of one method.
 type tally struct {
-	outcomes [outcomes]atomic.Uint64 // 0: no error; else 1 and the kind
+	outcomes [outcomes]atomic.Uint64 // index 0 is success; otherwise 1 + the error kind
 	seconds  *plugin.Buckets
 }
 
-// durations reach from a call that is answered from memory to the longest there is.
+// durations returns histogram buckets that range from a call served from memory to the longest possible call.
 func durations() *plugin.Buckets { return plugin.NewDurations(5, 30) }
 
-// Count counts one call, its waiting included. Of an error the kind counts, of which
-// there are few: its code may be a script's own.
+// Count records one call. took includes the time spent waiting. Errors are counted by kind, not by code, because
+// scripts can define their own codes.
 func (c *Class) Count(method string, err error, took time.Duration) {
 	if c == nil {
 		return
@@ -125,7 +121,7 @@ func (c *Class) Count(method string, err error, took time.Duration) {
 	t.seconds.Observe(took.Seconds())
 }
 
-// outcomeName is the label of an outcome.
+// outcomeName returns the label value of an outcome.
 func outcomeName(i int) string {
 	if i == 0 {
 		return "ok"
@@ -133,14 +129,14 @@ func outcomeName(i int) string {
 	return errs.Kind(i - 1).String()
 }
 
-// Commits counts what is sent to storage. A nil *Commits counts nothing.
+// Commits counts the commits sent to storage. A nil *Commits counts nothing.
 type Commits struct {
 	durable, failed atomic.Uint64
-	size            *plugin.Buckets // commits of a batch
-	seconds         *plugin.Buckets // until storage has answered
+	size            *plugin.Buckets // commits per batch
+	seconds         *plugin.Buckets // time until storage responds
 }
 
-// NewCommits gives a Commits that has counted nothing.
+// NewCommits returns a Commits with all counters at zero.
 func NewCommits() *Commits {
 	return &Commits{
 		size:    plugin.NewBuckets(1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 1024),
@@ -148,7 +144,7 @@ func NewCommits() *Commits {
 	}
 }
 
-// Batch counts one batch of commits, of which some are durable.
+// Batch records a batch of size commits, of which durable were stored.
 func (c *Commits) Batch(size, durable int, took time.Duration) {
 	if c == nil {
 		return

@@ -11,18 +11,18 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Page is a page that Prometheus reads. Labels are names and values by turns.
+// Page builds a Prometheus metrics page. Its methods take labels as alternating names and values.
 type Page struct {
 	all   []prometheus.Metric
-	shown map[string]*plugin.Metric // the first of each name
+	shown map[string]*plugin.Metric // the first plugin metric seen with each name
 }
 
-// Gauge shows a value that rises and falls.
+// Gauge adds a gauge sample.
 func (p *Page) Gauge(name, help string, value float64, labels ...string) {
 	p.put(name, help, prometheus.GaugeValue, value, labels)
 }
 
-// Counter shows a value that only rises.
+// Counter adds a counter sample.
 func (p *Page) Counter(name, help string, value float64, labels ...string) {
 	p.put(name, help, prometheus.CounterValue, value, labels)
 }
@@ -67,12 +67,13 @@ func (p *Page) Metric(name string, f *plugin.Metric, labels ...string) {
 				n += s.Counts[i]
 				buckets[bound] = n
 			}
-			p.all = append(p.all, prometheus.MustNewConstHistogram(prometheus.NewDesc(name, f.Help, names, nil), s.Total(), s.Value, buckets, values...))
+			p.all = append(p.all, prometheus.MustNewConstHistogram(
+				prometheus.NewDesc(name, f.Help, names, nil), s.Total(), s.Value, buckets, values...))
 		}
 	}
 }
 
-// Calls shows what was counted of calls.
+// Calls adds the call metrics.
 func (p *Page) Calls(c *Calls) {
 	for _, class := range c.all() {
 		for i := range class.by {
@@ -80,14 +81,15 @@ func (p *Page) Calls(c *Calls) {
 			if t == nil {
 				continue
 			}
-			by := map[string]uint64{} // a kind that is not known here has the name of another
+			by := map[string]uint64{} // unknown error kinds share a name with another kind
 			for o := range t.outcomes {
 				if n := t.outcomes[o].Load(); n > 0 {
 					by[outcomeName(o)] += n
 				}
 			}
 			for outcome, n := range by {
-				p.Counter("station_calls_total", "Calls of objects, those that other objects make included, by the kind of their error or ok.",
+				p.Counter("station_calls_total",
+					"Calls of objects, those that other objects make included, by the kind of their error or ok.",
 					float64(n), "class", class.name, "method", methods[i], "outcome", outcome)
 			}
 			took := t.seconds.Metric("", "How long calls took, their waiting included.")
@@ -96,7 +98,7 @@ func (p *Page) Calls(c *Calls) {
 	}
 }
 
-// Commits shows what was counted of commits.
+// Commits adds the commit metrics.
 func (p *Page) Commits(c *Commits) {
 	const help = "Commits that storage has answered for."
 	p.Counter("station_commits_total", help, float64(c.durable.Load()), "outcome", "durable")
@@ -107,7 +109,7 @@ func (p *Page) Commits(c *Commits) {
 	p.Metric("station_commit_duration_seconds", &took)
 }
 
-// Text gives the page in the text format of Prometheus (version 0.0.4).
+// Text renders the page in the Prometheus text format (version 0.0.4).
 func (p *Page) Text() ([]byte, error) {
 	registry := prometheus.NewPedanticRegistry()
 	err := registry.Register(p)
@@ -127,7 +129,7 @@ func (p *Page) Text() ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Describe implements prometheus.Collector. It says nothing: what there is depends on the plugins.
+// Describe implements prometheus.Collector. It sends no descriptors, because the set of metrics depends on the plugins.
 func (*Page) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements prometheus.Collector.

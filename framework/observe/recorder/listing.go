@@ -14,29 +14,29 @@ type EndedCall struct {
 	Method    string
 	Path      string // see model.Call.Route
 	Query     string // see model.Call.RawQuery
-	Status    int    // that the caller got, as HTTP has it
-	Code      string // of the error; empty if the script answered
-	Error     string // its message, if the call failed
+	Status    int    // HTTP status that the caller received
+	Code      string // error code; empty if the script responded
+	Error     string // error message, if the call failed
 	Began     time.Time
 	Took      time.Duration
-	Version   uint64    // of the script that ran; 0 if none did
-	Caller    id.Object // that called it; empty if no object did
-	Visitor   bool      // who called is no operator, and no object
-	Omitted   bool      // a list has no room for the query, headers, form and body: ask for this call alone
-	Sent      *Sent     // what came with a call that failed; nil for others
+	Version   uint64    // version of the script that ran; 0 if none did
+	Caller    id.Object // the calling object, if any
+	Visitor   bool      // the caller was neither an operator nor an object
+	Omitted   bool      // query, headers, form and body did not fit in the listing; request this call alone
+	Sent      *Sent     // the request of a failed call; nil for other calls
 
 	Redact     []string // see model.Call.Redact
 	ReplayedAs string   // the request ID of its last real replay; empty if there was none
 }
 
-// Sent is what came with a call.
+// Sent is the recorded request of a failed call.
 type Sent struct {
 	Header  []model.Field
-	Type    string           // of the body; empty for that of a multipart form
-	Size    int              // bytes of the body
-	Form    []model.Field    // the fields of a form
-	Body    string           // if it is JSON
-	Uploads []model.Uploaded // of which nothing else is kept
-	Lost    string           // why the call cannot be repeated; empty if it can
+	Type    string           // content type of the body; empty for a multipart form
+	Size    int              // body size in bytes
+	Form    []model.Field    // form fields
+	Body    string           // set only for a JSON body
+	Uploads []model.Uploaded // metadata only; the content is not kept
+	Lost    string           // why the call cannot be replayed; empty if it can
 	Warning string           // what the call already did, which a replay would do again; empty if it had no effect
 }

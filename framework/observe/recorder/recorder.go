@@ -1,4 +1,4 @@
-// Package recorder keeps the last calls of objects in memory, so that people see what failed and can repeat it.
+// Package recorder keeps the recent calls of objects in memory, so that operators can inspect and replay failed calls.
 package recorder
 
 import (
@@ -17,30 +17,32 @@ import (
 )
 
 const (
-	// PerObject is how many calls of an object are kept: so many that failed, and so many others. The oldest go first, but for those that
-	// somebody has repeated in the last hour.
+	// PerObject is the number of failed calls, and separately of other calls, that are kept for each object. The oldest
+	// are evicted first, except those replayed within the last hour.
 	PerObject = 100
-	// DefaultLimit is how many bytes the calls of all objects of a station may take.
+	// DefaultLimit is the default memory limit, in bytes, for the calls of all objects.
 	DefaultLimit = 64 << 20
-	// maxMessage is how many bytes of an error's message are kept.
+	// maxMessage is the number of bytes kept of an error message.
 	maxMessage = 500
 )
 
-// Calls are the last calls of all objects. Those that failed are kept apart: no other call takes their place.
+// Calls holds the recent calls of all objects. Failed calls are stored separately, so that other calls cannot evict
+// them.
 type Calls struct {
 	failed, others ring
 	replaying      sync.Mutex // makes choosing a call and marking it as replayed one step
 }
 
-// New gives Calls that take so many bytes at most. Most of them are for calls that failed, with what came with them.
+// New returns a Calls that uses at most limit bytes. Three quarters are reserved for failed calls and their requests.
 func New(limit int) *Calls {
 	return &Calls{failed: ring{limit: limit - limit/4}, others: ring{limit: limit / 4}}
 }
 
-// List has the last calls of one object. The zero value is empty. It is used with the same Calls always, which guard it.
+// List holds the recent calls of one object. The zero value is an empty list. A List must always be used with the same
+// Calls, whose locks protect it.
 type List struct{ failed, others list }
 
-// Add puts a call into the list of its object.
+// Add records a call in the list of its object.
 func (c *Calls) Add(to *List, e *kernel.CallEvent) {
 	ended, size := describe(e)
 	if !e.Failed {
@@ -51,8 +53,8 @@ func (c *Calls) Add(to *List, e *kernel.CallEvent) {
 	c.failed.add(&to.failed, call{EndedCall: ended, recording: k, size: size + more})
 }
 
-// describe gives a call as it is listed, and the bytes that it takes. Its texts are copies which share one piece of memory:
-// those of the call may be parts of the whole request.
+// describe returns the listing entry for a call and its size in bytes. It copies the strings into a single allocation,
+// because the originals may point into the buffer of the whole request.
 func describe(e *kernel.CallEvent) (ended EndedCall, size int) {
 	status, code, message := e.Status, "", ""
 	if e.Err != nil {
@@ -98,18 +100,18 @@ func (c *Calls) Forget(l *List) {
 	c.others.forget(&l.others)
 }
 
-// all gives copies of the calls of an object, the newest first.
+// all returns copies of an object's calls, newest first.
 func (c *Calls) all(l *List) []call {
 	all := slices.Concat(c.failed.all(&l.failed), c.others.all(&l.others))
 	slices.SortStableFunc(all, func(a, b call) int { return b.Began.Compare(a.Began) })
 	return all
 }
 
-// maxShown is how many bytes of calls a list shows in full: visitors can send much that nobody wants to read.
+// maxShown limits the bytes of calls that a listing shows in full, because visitors can send large amounts of junk.
 const maxShown = 1 << 20
 
-// Of returns the last calls of an object, the newest first: all, or those with a request id or call id. They are not masked,
-// and the caller must not modify the slices in them.
+// Of returns the recent calls of an object, newest first. A requestID that is not empty selects the calls with that
+// request ID or call ID. The calls are not redacted, and the caller must not modify the slices in them.
 func (c *Calls) Of(l *List, requestID string) []EndedCall {
 	all := c.all(l)
 	list := make([]EndedCall, 0, len(all))
@@ -124,9 +126,9 @@ func (c *Calls) Of(l *List, requestID string) []EndedCall {
 	return list
 }
 
-// Recorded gives a call anew, with the answers that its script got, for whoever tries it. It has its old request id, and
-// no deadline. See find for the choice among calls with the same request id. Errors: errs.NotFound; errs.Conflict
-// if what it needs was not kept.
+// Recorded returns a copy of a failed call for a dry run, with the results that its script obtained. The copy has the
+// original request ID and no deadline. See find for the choice among calls with the same request ID. Recorded returns
+// errs.NotFound for an unknown call, and errs.Conflict if its request was not kept.
 func (c *Calls) Recorded(l *List, requestID string) (model.Call, model.Memo, error) {
 	k, err := c.find(l, requestID)
 	if err != nil {
@@ -136,8 +138,8 @@ func (c *Calls) Recorded(l *List, requestID string) (model.Call, model.Memo, err
 	return again, k.answers.Clone(), nil
 }
 
-// Replay returns a call as Repeat does, to be made for real with the request id as. Unless the caller insists, it returns
-// each call once, and refuses a call that already had an effect. Errors: those of Repeat; errs.Conflict.
+// Replay is like Recorded, but returns the call for a real replay under the request ID as. Unless force is set, it also
+// returns errs.Conflict if the call was replayed before or has already had an effect.
 func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, error) {
 	c.replaying.Lock()
 	defer c.replaying.Unlock()
@@ -165,10 +167,12 @@ func (c *Calls) Replay(l *List, requestID, as string, force bool) (model.Call, e
 	return again, nil
 }
 
-// find returns the replayable call with a request id or call id. If several calls share the request id, it returns the oldest
-// one that has not been replayed for real, or the newest if all have been. Errors: those of Repeat.
+// find returns the replayable call with a request ID or call ID. If several calls share the request ID, it returns the
+// oldest one that has not been replayed for real, or the newest if all have been. Errors are those of Recorded.
 func (c *Calls) find(l *List, requestID string) (*recording, error) {
-	err := errs.New(errs.NotFound, "no_such_call", "The object has no call %q among its last ones: the station keeps the last %d that failed and as many others, and fewer if many objects are called.", textutil.Clip(requestID, 64), PerObject)
+	err := errs.New(errs.NotFound, "no_such_call",
+		"The object has no call %q among its last ones: the station keeps the last %d that failed and as many others, and fewer if many objects are called.",
+		textutil.Clip(requestID, 64), PerObject)
 	var found *recording
 	all := c.all(l)
 	for i := range all {

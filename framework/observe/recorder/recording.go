@@ -14,40 +14,40 @@ import (
 )
 
 const (
-	// MaxRequest is how many bytes of a request are kept, beside its headers.
+	// MaxRequest is the size of the largest request body that is kept, in bytes.
 	MaxRequest = 64 << 10
-	// maxAnswers is how many bytes are kept of the answers that a script got of others.
+	// maxAnswers is the size limit, in bytes, for the recorded results that a script obtained.
 	maxAnswers = 256 << 10
-	// overhead is what a piece of memory takes beside its bytes, about.
+	// overhead is the approximate overhead of an allocation, in bytes.
 	overhead = 16
 )
 
-// recording is what it takes to repeat a call.
+// recording holds the data needed to replay a call.
 type recording struct {
-	id      string     // see host.EndedCall.CallID
-	warning string     // see host.Sent.Warning
-	call    model.Call // without a body that is too large
+	id      string     // see EndedCall.CallID
+	warning string     // see Sent.Warning
+	call    model.Call // the body is omitted if it exceeds MaxRequest
 	answers model.Memo
-	size    int // bytes of the body, or of the fields of a multipart form
+	size    int // size in bytes of the body, or of the fields of a multipart form
 
-	repeated atomic.Pointer[replay] // the last one for real; nil if there was none
-	looked   atomic.Int64           // when somebody last tried to repeat it, in seconds since 1970
+	repeated atomic.Pointer[replay] // the last real replay; nil if there was none
+	looked   atomic.Int64           // Unix time of the last dry run or replay attempt
 }
 
-// lookTime is how long a call outlives newer ones after somebody has repeated it: he may be mending the script.
+// lookTime is how long a call is protected from eviction after a replay, while the operator may be fixing the script.
 const lookTime = time.Hour
 
 func (k *recording) isLookedAt() bool {
 	return k != nil && time.Since(time.Unix(k.looked.Load(), 0)) < lookTime
 }
 
-// replay says when a call was made again, and with which request id.
+// replay records the time and request ID of a real replay.
 type replay struct {
 	at time.Time
 	as string
 }
 
-// record keeps what a repetition needs, and says how many bytes that takes.
+// record returns the recording of a call and its size in bytes.
 func record(e *kernel.CallEvent) (k *recording, size int) {
 	sent := *e.Call
 	k = &recording{id: id.NewRequest(), warning: warning(e), size: len(sent.Body)}
@@ -60,7 +60,7 @@ func record(e *kernel.CallEvent) (k *recording, size int) {
 		sent.Body, sent.Form = nil, nil
 	}
 	k.call, size = clone(&sent)
-	size += int(unsafe.Sizeof(*k)+unsafe.Sizeof(replay{})) + id.MaxLength // those of a repetition, which may come
+	size += int(unsafe.Sizeof(*k)+unsafe.Sizeof(replay{})) + id.MaxLength // reserve space for a future replay
 	size += len(k.id) + len(k.warning) + 2*overhead
 	if n := e.Memo.Size(); n <= maxAnswers {
 		k.answers = e.Memo.Clone()
@@ -92,7 +92,7 @@ func (c *call) hasID(name string) bool {
 	return c.RequestID == name || c.recording != nil && c.recording.id == name
 }
 
-// list returns the call for a listing, unmasked. Unless whole is set, it leaves out the query, headers and body.
+// list returns the call for a listing, not redacted. Unless whole is set, it omits the query, headers and body.
 func (c *call) list(whole bool) EndedCall {
 	listed := c.EndedCall
 	if !whole {
@@ -117,7 +117,7 @@ func (c *call) list(whole bool) EndedCall {
 	return listed
 }
 
-// lost says why a call cannot be repeated; empty if it can.
+// lost returns the reason why a call cannot be replayed, or an empty string if it can.
 func (c *call) lost() string {
 	switch k := c.recording; {
 	case k == nil:
@@ -130,8 +130,8 @@ func (c *call) lost() string {
 	return ""
 }
 
-// clone copies a call, but for what is of one run alone, and says how many bytes the copy takes beside itself. The copy
-// shares nothing with the call, whose texts may be parts of larger buffers.
+// clone returns a deep copy of a call, without the fields that apply only to one run, and the number of bytes that it
+// allocated. The copy shares no memory with c, whose strings may point into larger buffers.
 func clone(c *model.Call) (copied model.Call, size int) {
 	text := func(s string) string {
 		if s == "" {
@@ -168,7 +168,7 @@ func clone(c *model.Call) (copied model.Call, size int) {
 	}, size
 }
 
-// each copies a list with a copy of each item, and adds the bytes of the list to size.
+// each copies a slice, using one to copy each element, and adds the size of the new slice to size.
 func each[T any](list []T, size *int, one func(T) T) []T {
 	if len(list) == 0 {
 		return nil

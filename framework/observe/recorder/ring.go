@@ -5,37 +5,37 @@ import (
 	"sync"
 )
 
-// ring has calls of all objects. Beyond its limit it drops the oldest one, whichever object that is of.
+// ring holds the calls of all objects. When it exceeds its limit, it evicts the oldest call of any object.
 type ring struct {
 	limit int
 
 	mu             sync.Mutex
-	size           int   // bytes of all calls
-	oldest, newest *call // of all objects
+	size           int   // total size of the calls in bytes
+	oldest, newest *call // ends of the list across all objects
 }
 
-// list has the calls of one object in a ring, which guards it.
+// list holds the calls of one object within a ring. The ring's mutex protects it.
 type list struct {
 	oldest, newest *call
 	n              int
 }
 
-// call is a call that is kept.
+// call is a recorded call.
 type call struct {
 	EndedCall
-	recording *recording // what a repetition needs; nil if the call has not failed
-	size      int        // bytes that it takes
+	recording *recording // data for a replay; nil unless the call failed
+	size      int        // memory use in bytes
 	of        *list
 
-	next          *call // the next newer one of the object
-	before, after *call // those that are older and newer, of all objects
+	next          *call // the next newer call of the same object
+	before, after *call // the older and newer neighbors across all objects
 }
 
-// add puts a call behind all others, and drops the oldest ones if there is no room.
+// add appends a call, evicting the oldest calls to make room.
 func (r *ring) add(to *list, c call) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var added *call // has the memory of one that is dropped, if any is
+	var added *call // reuses the memory of an evicted call, if there is one
 	for to.n == PerObject || r.size > 0 && r.size+c.size > r.limit {
 		if added = r.oldest; to.n == PerObject {
 			added = r.stale(to)
@@ -49,7 +49,7 @@ func (r *ring) add(to *list, c call) {
 	r.append(to, added)
 }
 
-// stale gives the call of an object that makes room for another one. Those at which somebody looks go behind the others, as in
+// stale returns the call to evict from an object's list. Recently replayed calls move to the back instead, as in
 // https://en.wikipedia.org/wiki/Page_replacement_algorithm#Second-chance. The caller holds r.mu.
 func (r *ring) stale(l *list) *call {
 	for range l.n {
@@ -63,7 +63,7 @@ func (r *ring) stale(l *list) *call {
 	return l.oldest
 }
 
-// append puts a call behind all others. The caller holds r.mu.
+// append adds a call as the newest. The caller holds r.mu.
 func (r *ring) append(to *list, added *call) {
 	added.of, added.next, added.before, added.after = to, nil, r.newest, nil
 	if r.newest == nil {
@@ -81,7 +81,7 @@ func (r *ring) append(to *list, added *call) {
 	to.n++
 }
 
-// drop forgets a call, which is the oldest of its object. The caller holds r.mu.
+// drop removes a call, which must be the oldest of its object. The caller holds r.mu.
 func (r *ring) drop(old *call) {
 	if old.before == nil {
 		r.oldest = old.after
@@ -109,7 +109,7 @@ func (r *ring) forget(l *list) {
 	}
 }
 
-// all gives copies of the calls of an object, the newest first.
+// all returns copies of an object's calls, newest first.
 func (r *ring) all(l *list) []call {
 	r.mu.Lock()
 	defer r.mu.Unlock()

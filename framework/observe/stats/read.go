@@ -10,25 +10,25 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Window is some of the last minutes, by their numbers since 1970.
+// Window is an inclusive range of minutes, counted from the Unix epoch.
 type Window struct {
 	First int64 `json:"first"`
 	Last  int64 `json:"last"`
 }
 
-// NewWindow gives the minutes from a time until now, of those that a Collector keeps.
+// NewWindow returns the window from since to now, limited to the minutes that a Collector keeps.
 func NewWindow(since, now time.Time) Window {
 	last := now.Unix() / 60
 	return Window{First: min(max(since.Unix()/60, last-Minutes+1), last), Last: last}
 }
 
-// Sum has the calls of an object, or of all, in a Window.
+// Sum aggregates the calls of one object, or of all objects, in a Window.
 type Sum struct {
 	CallCount
 	Minutes   []CallCount `json:"minutes"`
 	Times     Times       `json:"times"`
-	LastError int64       `json:"last_error"` // in seconds since 1970; 0 without one
-	Queued    int         `json:"queued"`     // calls that wait now, which a Collector does not know
+	LastError int64       `json:"last_error"` // Unix time in seconds; 0 if there was no error
+	Queued    int         `json:"queued"`     // number of calls waiting now; not set by the Collector
 }
 
 func (s *Sum) add(r *row) {
@@ -40,7 +40,7 @@ func (s *Sum) add(r *row) {
 	s.LastError = max(s.LastError, int64(r.lastError))
 }
 
-// addIn also adds to the minute of a Window.
+// addIn is like add, but also updates the per-minute counts.
 func (s *Sum) addIn(w Window, r *row) {
 	before := s.CallCount
 	s.add(r)
@@ -49,7 +49,7 @@ func (s *Sum) addIn(w Window, r *row) {
 	m.Errors += s.Errors - before.Errors
 }
 
-// Merge adds what another station has counted in the same Window.
+// Merge adds another station's counts for the same Window.
 func (s *Sum) Merge(other *Sum) {
 	s.Calls += other.Calls
 	s.Errors += other.Errors
@@ -62,13 +62,13 @@ func (s *Sum) Merge(other *Sum) {
 	s.Queued += other.Queued
 }
 
-// named is an object with its calls.
+// named pairs an object with its Sum.
 type named struct {
 	object id.Object
 	*Sum
 }
 
-// compare gives less than 0 if a comes before b.
+// compare returns a negative number if a sorts before b.
 func compare(by Order, a, b named) int {
 	order := 0
 	switch by {
@@ -76,7 +76,7 @@ func compare(by Order, a, b named) int {
 		order = cmp.Compare(b.Errors, a.Errors)
 	case BySlow:
 		order = cmp.Compare(b.Times.Quantile(0.95), a.Times.Quantile(0.95))
-	case ByBusy: // as all do that are equal otherwise
+	case ByBusy: // the number of calls is also the tiebreaker below
 	}
 	if order = cmp.Or(order, cmp.Compare(b.Calls, a.Calls)); order != 0 {
 		return order
@@ -84,7 +84,7 @@ func compare(by Order, a, b named) int {
 	return cmp.Compare(a.object, b.object)
 }
 
-// First gives the objects that come first, so many at most.
+// First returns the top objects in the given order, at most limit of them.
 func (f *Collector) First(w Window, by Order, limit int) []id.Object {
 	if limit == 0 {
 		return nil
@@ -100,7 +100,7 @@ func (f *Collector) First(w Window, by Order, limit int) []id.Object {
 	return objects
 }
 
-// addFirst adds the objects of a part to those that come first.
+// addFirst merges the objects of a part into the sorted list of top objects.
 func (p *part) addFirst(first []named, w Window, by Order, limit int) []named {
 	order := func(a, b named) int { return compare(by, a, b) }
 	p.mu.Lock()
@@ -122,7 +122,7 @@ func (p *part) addFirst(first []named, w Window, by Order, limit int) []named {
 	return first
 }
 
-// in gives the minutes of an object that are in a Window.
+// in iterates over an object's rows within a Window.
 func (r *row) in(w Window) iter.Seq[*row] {
 	return func(yield func(*row) bool) {
 		for r := r; r != nil && r.minute >= w.First; r = r.before {
@@ -133,22 +133,22 @@ func (r *row) in(w Window) iter.Seq[*row] {
 	}
 }
 
-// Sums has the calls of all objects, and those of some.
+// Sums holds the totals of all objects and the sums of selected objects.
 type Sums struct {
 	Total   Sum                `json:"total"`
-	Times   []Times            `json:"times"`   // of all calls, by the minute
-	Objects map[id.Object]*Sum `json:"objects"` // without those that had no call
-	// Full is the first minute from which on the figures of objects are complete.
+	Times   []Times            `json:"times"`   // durations of all calls, per minute
+	Objects map[id.Object]*Sum `json:"objects"` // omits objects without calls
+	// Full is the first minute from which the per-object stats are complete.
 	Full int64 `json:"full"`
 }
 
-// NewSums gives Sums to which others can be added.
+// NewSums returns empty Sums for a Window.
 func NewSums(w Window) *Sums {
 	n := w.Last - w.First + 1
 	return &Sums{Total: Sum{Minutes: make([]CallCount, n)}, Times: make([]Times, n), Objects: map[id.Object]*Sum{}, Full: w.First}
 }
 
-// Sums gives the calls of all objects together, and of each of these.
+// Sums returns the totals of all objects and the sum of each given object.
 func (f *Collector) Sums(w Window, objects []id.Object) *Sums {
 	s := NewSums(w)
 	of := map[*part][]id.Object{}
@@ -163,7 +163,7 @@ func (f *Collector) Sums(w Window, objects []id.Object) *Sums {
 	return s
 }
 
-// OfVersion gives the calls of one version of an object; none if they take too much memory.
+// OfVersion returns the call counts of one version of an object. It omits counts that were dropped to save memory.
 func (f *Collector) OfVersion(w Window, object id.Object, version uint64) CallCount {
 	p, s := f.part(object), Sum{}
 	p.mu.Lock()
@@ -176,7 +176,7 @@ func (f *Collector) OfVersion(w Window, object id.Object, version uint64) CallCo
 	return s.CallCount
 }
 
-// addTo adds the calls of a part's objects.
+// addTo adds a part's totals and the sums of the given objects to s.
 func (p *part) addTo(s *Sums, w Window, objects []id.Object) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -194,7 +194,7 @@ func (p *part) addTo(s *Sums, w Window, objects []id.Object) {
 	}
 }
 
-// object gives the Sum of an object, new if there was none.
+// object returns the Sum of an object, creating it if necessary.
 func (s *Sums) object(object id.Object) *Sum {
 	o := s.Objects[object]
 	if o == nil {
@@ -204,7 +204,7 @@ func (s *Sums) object(object id.Object) *Sum {
 	return o
 }
 
-// Merge adds what another station has counted in the same Window.
+// Merge adds another station's counts for the same Window.
 func (s *Sums) Merge(other *Sums) {
 	s.Total.Merge(&other.Total)
 	for i := range other.Times {
@@ -216,7 +216,7 @@ func (s *Sums) Merge(other *Sums) {
 	s.Full = max(s.Full, other.Full)
 }
 
-// Sorted gives the objects in their order.
+// Sorted returns the objects in the given order.
 func (s *Sums) Sorted(by Order) []id.Object {
 	return slices.SortedFunc(maps.Keys(s.Objects), func(a, b id.Object) int {
 		return compare(by, named{a, s.Objects[a]}, named{b, s.Objects[b]})

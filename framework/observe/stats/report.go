@@ -6,53 +6,53 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Query asks how the calls of the last hour went.
+// Query selects call statistics from the last hour.
 type Query struct {
 	Sort   Order
-	Limit  int       // objects that are listed
-	Since  time.Time // minutes that ended before do not count; zero for the whole hour
-	Object id.Object // lists this one alone; empty for the first ones in the order of Sort
+	Limit  int       // maximum number of objects to list
+	Since  time.Time // excludes minutes that ended before this time; zero for the whole hour
+	Object id.Object // lists only this object; if empty, lists the top objects by Sort
 }
 
-// Order says which objects come first.
+// Order is the sort order of the objects in a Report.
 type Order string
 
-// The orders.
+// The sort orders.
 const (
-	ByErrors Order = "errors" // those with most errors, then those with most calls
-	BySlow   Order = "slow"   // those whose slowest calls took longest: the 95th percentile counts
-	ByBusy   Order = "busy"   // those with most calls
+	ByErrors Order = "errors" // most errors first, then most calls
+	BySlow   Order = "slow"   // highest p95 latency first
+	ByBusy   Order = "busy"   // most calls first
 )
 
-// Report says how the calls of all objects went, on all stations that answer. A job that has run is a call too.
+// Report holds the call statistics of all stations that respond. Job runs count as calls.
 type Report struct {
-	Since        time.Time // the beginning of the first minute
+	Since        time.Time // start of the first minute
 	Total        CallStats
-	P95          []time.Duration // of all calls, by the minute; 0 where there was none
+	P95          []time.Duration // p95 latency of all calls per minute; 0 for a minute without calls
 	Objects      []ObjectStats
-	Others       CallCount    // the calls of objects that are not listed
-	ObjectsSince time.Time    // the figures of objects lack calls before this time, see package figures; zero if they have all
-	Unreachable  []id.Station // do not answer: their calls are missing
+	Others       CallCount    // calls of the objects that are not listed
+	ObjectsSince time.Time    // per-object stats are incomplete before this time (see Limit); zero if complete
+	Unreachable  []id.Station // stations that did not respond; their calls are missing
 }
 
-// CallStats says how some calls went.
+// CallStats holds the counts and latencies of a set of calls.
 type CallStats struct {
 	CallCount
-	Median, P95 time.Duration // waiting included; about, see figures.Times
-	LastError   time.Time     // zero without one
-	Minutes     []CallCount   // from Report.Since on; the last minute has not ended
+	Median, P95 time.Duration // estimated latency, including waiting; see Times
+	LastError   time.Time     // zero if there was no error
+	Minutes     []CallCount   // counts per minute since Report.Since; the last minute is incomplete
 }
 
-// ObjectStats says how the calls of an object went.
+// ObjectStats holds the call statistics of one object.
 type ObjectStats struct {
 	CallStats
 	Object id.Object
 	Home   id.Station // empty if the object is deleted
-	Queued int        // calls that wait for it now
+	Queued int        // number of calls waiting now
 }
 
 // CallCount counts calls that have ended.
 type CallCount struct {
 	Calls  uint64 `json:"calls"`
-	Errors uint64 `json:"errors"` // of these, those that the object or the station failed to answer
+	Errors uint64 `json:"errors"` // calls that failed through a fault of the object or the station
 }

@@ -1,5 +1,5 @@
-// Package stats counts the calls of each object by the minute, for the last hour. The calls of all objects together are
-// always exact. If the objects need more memory than Limit, the oldest minutes lose theirs, and only the sum remains.
+// Package stats counts the calls of each object per minute, for the last hour. The totals across all objects are always
+// exact. If the per-object counts would exceed Limit, those of the oldest minutes are dropped.
 package stats
 
 import (
@@ -12,51 +12,51 @@ import (
 )
 
 const (
-	// Minutes is how many are kept, the current one among them.
+	// Minutes is the number of minutes kept, including the current one.
 	Minutes = 60
-	// Limit is how many bytes a Collector takes at most.
+	// Limit is the memory limit of a Collector, in bytes.
 	Limit = 32 << 20
 
-	// parts are locked one by one: while somebody reads 100,000 objects, most calls go on.
+	// parts is the number of shards. Each has its own lock, so that reading 100,000 objects does not block most calls.
 	parts = 32
-	// rowSize is what the calls of an object in a minute take, placeSize what the object takes beside its id: a map may have twice
-	// as many places as it needs.
+	// rowSize is the size of one object's counts for a minute. placeSize is the size of its map entry, excluding the
+	// ID; it is doubled because a map may be half empty.
 	rowSize   = int(unsafe.Sizeof(row{}))
 	placeSize = 2 * int(unsafe.Sizeof(id.Object(""))+unsafe.Sizeof(&row{})+1)
-	// partSize is what the objects of a part may take.
+	// partSize is the memory limit for the objects of one shard.
 	partSize = Limit/parts - int(unsafe.Sizeof(part{}))
 )
 
 // Collector counts calls. It is safe for concurrent use.
 type Collector struct {
 	seed  maphash.Seed
-	parts [parts]part // each has some of the objects
+	parts [parts]part // objects are sharded by hash
 }
 
-// part has minutes by their numbers since 1970.
+// part is one shard of a Collector. Minutes are counted from the Unix epoch.
 type part struct {
 	mu      sync.Mutex
 	now     int64
-	total   [Minutes]row       // by their minute modulo Minutes
-	objects map[id.Object]*row // the last minute in which each was called
-	first   int64              // the oldest minute of an object
-	full    int64              // from this minute on, objects have all of their calls
-	bytes   int                // of objects
+	total   [Minutes]row       // indexed by minute modulo Minutes
+	objects map[id.Object]*row // the newest row of each object
+	first   int64              // the oldest minute of any object
+	full    int64              // per-object counts are complete from this minute on
+	bytes   int                // memory used by objects
 
 	failures map[id.Object]Failures // at most one entry for each object; not counted in bytes
 }
 
-// row counts calls in a minute.
+// row counts the calls in one minute.
 type row struct {
-	before    *row // an earlier minute of the same object
+	before    *row // the previous row of the same object
 	minute    int64
-	version   uint64 // of the object's script; a minute in which a new one began has several rows
+	version   uint64 // script version; a minute has one row for each version that ran
 	errors    uint32
-	lastError uint32 // in seconds since 1970
+	lastError uint32 // Unix time in seconds
 	times     [buckets]uint32
 }
 
-// New returns empty stats.
+// New returns an empty Collector.
 func New() *Collector {
 	f := &Collector{seed: maphash.MakeSeed()}
 	for i := range f.parts {
@@ -65,7 +65,7 @@ func New() *Collector {
 	return f
 }
 
-// Count counts a call of a version of an object that has ended.
+// Count records a finished call of the given version of an object.
 func (f *Collector) Count(object id.Object, version uint64, failed bool, took time.Duration, ended time.Time) {
 	bucket, second := bucketOf(took), ended.Unix()
 	p := f.part(object)
@@ -81,7 +81,7 @@ func (f *Collector) Count(object id.Object, version uint64, failed bool, took ti
 	}
 }
 
-// Forget drops the calls of an object that is gone. Those of all objects together still have them.
+// Forget drops the counts of an object that is gone. The totals still include its calls.
 func (f *Collector) Forget(object id.Object) {
 	p := f.part(object)
 	p.mu.Lock()
@@ -97,7 +97,7 @@ func (f *Collector) Forget(object id.Object) {
 	}
 }
 
-// part gives the part that has an object.
+// part returns the shard of an object.
 func (f *Collector) part(object id.Object) *part {
 	return &f.parts[maphash.String(f.seed, string(object))%parts]
 }
@@ -110,7 +110,8 @@ func (r *row) count(bucket int, failed bool, second int64) {
 	}
 }
 
-// startMinute makes a minute the current one, unless it has just ended. If the clock was set back, all begins anew.
+// startMinute advances to minute. It ignores the minute that has just ended. If the clock was set back further, it
+// resets all counts.
 func (p *part) startMinute(minute int64) {
 	if minute == p.now || minute == p.now-1 {
 		return
@@ -123,7 +124,7 @@ func (p *part) startMinute(minute int64) {
 	p.dropBefore(minute - Minutes + 1)
 }
 
-// dropBefore drops the minutes of objects before one. It makes a new map, since that of many objects stays large.
+// dropBefore drops the per-object rows before the minute first. It builds a new map, because maps do not shrink.
 func (p *part) dropBefore(first int64) {
 	all := p.objects
 	p.objects, p.first, p.bytes = map[id.Object]*row{}, p.now, 0
@@ -143,7 +144,7 @@ func (p *part) dropBefore(first int64) {
 	}
 }
 
-// row gives the calls of a version in the current minute, nil if there is no room for them.
+// row returns the row of a version for the current minute, or nil if there is no room for it.
 func (p *part) row(object id.Object, version uint64) *row {
 	for r := p.objects[object]; r != nil && r.minute == p.now; r = r.before {
 		if r.version == version {

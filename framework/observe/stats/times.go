@@ -5,15 +5,15 @@ import (
 	"time"
 )
 
-// Times counts durations in buckets that begin at 0, 0.5, 0.75, 1, 1.5, 2, 3, 4, 6, 8, 12 ms and so on, about.
+// Times is a latency histogram. Its buckets start at about 0, 0.5, 0.75, 1, 1.5, 2, 3, 4, 6, 8, 12 ms and so on.
 type Times [buckets]uint64
 
 const (
 	buckets = 34
-	unit    = 256 * time.Microsecond // half of the first bucket
+	unit    = 256 * time.Microsecond // half the width of the first bucket
 )
 
-// bucketOf gives the bucket of a duration: the first two binary digits of its units say which one.
+// bucketOf returns the bucket of a duration, which depends on the two most significant bits of its number of units.
 func bucketOf(took time.Duration) int {
 	units := uint64(max(took, 0) / unit)
 	if units < 2 {
@@ -23,7 +23,7 @@ func bucketOf(took time.Duration) int {
 	return min(2*n-3+int(units>>(n-2)&1), buckets-1)
 }
 
-// bound is where a bucket begins.
+// bound returns the lower bound of a bucket.
 func bound(bucket int) time.Duration {
 	if bucket == 0 {
 		return 0
@@ -43,9 +43,9 @@ func (t *Times) merge(other *Times) {
 	}
 }
 
-// Quantile estimates how long a part of the calls took at most, such as 0.95 of them; 0 if there was none. The true duration
-// is in the same bucket. So the estimate is wrong by less than half of it, or by 0.5 ms if that is more. Calls of more than
-// 34 s count as such of 34 s.
+// Quantile estimates a latency quantile, such as 0.95. It returns 0 if there were no calls. The estimate lies in the
+// same bucket as the true value, so the error is less than 50% or 0.5 ms, whichever is greater. Durations above 34 s
+// count as 34 s.
 func (t *Times) Quantile(part float64) time.Duration {
 	all := uint64(0)
 	for _, n := range t {
