@@ -14,18 +14,19 @@ import (
 	"code.dny.dev/ssrf"
 )
 
-// guard says which addresses requests may reach. It looks at each address that is dialled, after DNS has answered, so it does
-// not matter how a URL writes the address, nor whether the answer of DNS changes.
+// guard restricts the addresses that requests may reach, to prevent server-side request forgery. It checks each IP
+// address at dial time, after DNS resolution, so neither an unusual spelling in the URL nor DNS rebinding can bypass
+// it.
 type guard struct {
-	names    []string // "db.example:8123"
+	names    []string // allowed host names with ports, such as "db.example:8123"
 	ports    []netip.AddrPort
 	networks []netip.Prefix
 	public   *ssrf.Guardian
-	own      func() ([]net.Addr, error) // the addresses of this machine
+	own      func() ([]net.Addr, error) // returns the addresses of this machine
 	dialer   net.Dialer
 }
 
-// metadata is where Azure tells its machines their secrets. Other clouds have private addresses for that.
+// metadata is the address at which Azure serves secrets to its machines. Other clouds use private addresses.
 var metadata = netip.MustParsePrefix("168.63.129.16/32")
 
 func newGuard(allow []string) (*guard, error) {
@@ -45,14 +46,16 @@ func newGuard(allow []string) (*guard, error) {
 		}
 		name, port, err := net.SplitHostPort(a)
 		if n, e := strconv.ParseUint(port, 10, 16); err != nil || e != nil || n == 0 || name == "" || strings.ContainsAny(name, "/:@ ") {
-			return nil, fmt.Errorf(`outgoing has %q: write an address with its port, as "10.0.0.5:8123" or "db.example:8123", or a network, as "10.1.0.0/16"`, a)
+			return nil, fmt.Errorf(
+				`outgoing has %q: write an address with its port, as "10.0.0.5:8123" or "db.example:8123", or a network, as "10.1.0.0/16"`,
+				a)
 		}
 		g.names = append(g.names, strings.ToLower(a))
 	}
 	return g, nil
 }
 
-// dial connects to an address whose host may be a name.
+// dial connects to an address, whose host may be a name, if the guard allows it.
 func (g *guard) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	d := g.dialer
 	if !slices.Contains(g.names, strings.ToLower(address)) {
@@ -61,7 +64,7 @@ func (g *guard) dial(ctx context.Context, network, address string) (net.Conn, er
 	return d.DialContext(ctx, network, address)
 }
 
-// check refuses an IP address with a port, to which wanted has led.
+// check returns a refusal unless the IP address and port are allowed. wanted is the address before DNS resolution.
 func (g *guard) check(network, ip, wanted string, c syscall.RawConn) error {
 	at, err := netip.ParseAddrPort(ip)
 	if err != nil {
@@ -90,8 +93,8 @@ func (g *guard) check(network, ip, wanted string, c syscall.RawConn) error {
 	return refusal(fmt.Sprintf("%s %s; to allow it, add %q to outgoing in station.hcl", wanted, what, at))
 }
 
-// isOwn reports whether a public address is one of this machine with a port that may be closed to others: a request from
-// here passes no firewall.
+// isOwn reports whether a public address belongs to this machine and has a port other than 80 or 443. Such a port may
+// be firewalled, and a local request would bypass the firewall.
 func (g *guard) isOwn(at netip.AddrPort) (bool, error) {
 	if at.Port() == 80 || at.Port() == 443 {
 		return false, nil

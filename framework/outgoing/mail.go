@@ -21,12 +21,12 @@ import (
 
 const (
 	maxRecipients = 50
-	longestHeader = 900 // bytes of a subject or an address: a line of a mail has 998
+	longestHeader = 900 // size limit of a subject or address in bytes; a line of an email may have 998
 
 	longestMail = time.Minute
 )
 
-// Check says what is wrong with a mail, as the end of a sentence that begins with who sends it.
+// Check validates the email. The error text is meant to follow the name of the function that sends it.
 func (m *Mail) Check() error {
 	_, err := m.message("station@localhost", "check")
 	return err
@@ -45,7 +45,7 @@ func (m *Mail) DropInvalidReplyTo() error {
 	return nil
 }
 
-// message gives the mail as it is sent. It has the same Message-ID whenever id is the same.
+// message builds the MIME message. The same id always produces the same Message-ID.
 func (m *Mail) message(from, id string) (*gomail.Msg, error) {
 	sender, err := address(from)
 	if err != nil {
@@ -90,13 +90,14 @@ func (m *Mail) message(from, id string) (*gomail.Msg, error) {
 	return message, nil
 }
 
-// CheckSender says what is wrong with Settings.MailFrom, as the end of a sentence: "mail_from is …".
+// CheckSender validates Settings.MailFrom. The error text completes the sentence "mail_from is …".
 func CheckSender(text string) error {
 	_, err := address(text)
 	return err
 }
 
-// address reads an address with a name or without. Mail servers know the domain müller.de as xn--mller-kva.de.
+// address parses an email address with an optional name. It converts an internationalized domain to ASCII, so müller.de
+// becomes xn--mller-kva.de.
 func address(text string) (*mail.Address, error) {
 	a, err := mail.ParseAddress(text)
 	if err == nil && !hasControl(text) && len(text) <= longestHeader {
@@ -120,17 +121,20 @@ func isASCII(s string) bool {
 	return !strings.ContainsFunc(s, func(r rune) bool { return r > unicode.MaxASCII })
 }
 
-// connections has one for each connection to the mail server. Providers refuse more than a few at once.
+// connections is a semaphore for connections to the mail server. Providers allow only a few at a time.
 var connections = make(chan struct{}, 4)
 
-// Mail sends a mail. One that is sent again with the same id can be recognized. It returns when ctx ends, or after a minute.
+// Mail sends an email. id determines the Message-ID, so that duplicates can be recognized. Mail gives up when ctx is
+// done, or after one minute.
 //
-// Errors: errs.Invalid for a mail that is wrong or that the server refuses for good. errs.Unavailable if it may be sent later;
-// the server may have it already if the connection broke at the end. Each recipient succeeds or fails separately: the error
-// is errs.Unavailable while any of them can be retried, and a *RecipientError if the attempt has changed m's progress.
+// It returns errs.Invalid if the email is invalid or the server rejects it permanently, and errs.Unavailable if it can
+// be retried. In the latter case the server may already have the email, if the connection broke at the end. Each
+// recipient succeeds or fails separately: the error is errs.Unavailable while any of them can be retried, and a
+// *RecipientError if the attempt has changed m's progress.
 func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 	if s.SMTP == "" {
-		return errs.New(errs.Unavailable, "", "The station has no mail server any more: set the variable STATION_SMTP, or smtp in station.hcl.")
+		return errs.New(errs.Unavailable, "",
+			"The station has no mail server any more: set the variable STATION_SMTP, or smtp in station.hcl.")
 	}
 	to, err := readServer(s.SMTP)
 	if err != nil {
@@ -147,7 +151,7 @@ func (s Settings) Mail(ctx context.Context, m *Mail, id string) error {
 	return to.deliver(ctx, m, s.MailFrom, id)
 }
 
-// deliver is Settings.Mail for a server.
+// deliver implements Settings.Mail for one server.
 func (s server) deliver(ctx context.Context, m *Mail, from, id string) error {
 	message, err := m.message(from, id)
 	if err != nil {
@@ -155,7 +159,7 @@ func (s server) deliver(ctx context.Context, m *Mail, from, id string) error {
 	}
 	var options []gomail.Option
 	if isASCII(message.GetFrom()[0].Address + strings.Join(message.GetToString(), "")) {
-		options = append(options, gomail.WithoutSMTPUTF8()) // else servers that do not know it could not pass the mail on
+		options = append(options, gomail.WithoutSMTPUTF8()) // so that servers without SMTPUTF8 can relay the email
 	}
 	recipients, err := message.GetRecipients() // in the order of m.To
 	if err != nil {

@@ -10,14 +10,14 @@ import (
 	"strings"
 )
 
-// secrets puts values where a request names secrets, and hides them in the URLs and errors that the station reports.
+// secrets fills secret values into a request, and redacts them from the URLs and errors that the station reports.
 type secrets struct {
 	value  func(name string) (string, error)
-	used   [][]string        // texts to hide, each with what stands for it
-	values map[string]string // of the secrets that were used, by name
+	used   [][]string        // pairs of a string to redact and its replacement
+	values map[string]string // values of the secrets that were used, by name
 }
 
-// fill gives the bytes that leave the station.
+// fill returns t with each secret replaced by its value.
 func (s *secrets) fill(t Text) (string, error) {
 	if len(t) == 1 && t[0].Secret == "" {
 		return t[0].Bytes, nil
@@ -49,7 +49,7 @@ func (s *secrets) addRedaction(name, value string) {
 	var asJSON bytes.Buffer
 	e := json.NewEncoder(&asJSON)
 	e.SetEscapeHTML(false)
-	_ = e.Encode(value) // a string is always JSON
+	_ = e.Encode(value) // strings always encode
 	for _, form := range []string{
 		value, InURL.write(value), url.QueryEscape(value), url.PathEscape(value), InJSON.write(value),
 		strings.Trim(asJSON.String(), "\"\n"), strings.ReplaceAll(InJSON.write(value), "/", `\/`), html.EscapeString(value),
@@ -64,7 +64,8 @@ func (s *secrets) redact(text string) string {
 	if s == nil || len(s.used) == 0 {
 		return text
 	}
-	slices.SortStableFunc(s.used, func(a, b []string) int { return cmp.Compare(len(b[0]), len(a[0])) }) // one may begin with another
+	// Match the longest first, because one value may be a prefix of another.
+	slices.SortStableFunc(s.used, func(a, b []string) int { return cmp.Compare(len(b[0]), len(a[0])) })
 	return strings.NewReplacer(slices.Concat(s.used...)...).Replace(text)
 }
 
@@ -80,7 +81,7 @@ func (s *secrets) redactURL(at *url.URL) string {
 	return hidden
 }
 
-// occurIn reports whether text contains a value that hide would replace.
+// occurIn reports whether text contains a value that redact would replace.
 func (s *secrets) occurIn(text string) bool {
 	return slices.ContainsFunc(s.used, func(pair []string) bool { return strings.Contains(text, pair[0]) })
 }

@@ -23,13 +23,13 @@ type server struct {
 	port     int
 	user     string
 	password string
-	tls      bool // from the start; else the server is asked for STARTTLS
+	tls      bool // use implicit TLS instead of STARTTLS
 
 	dial  func(ctx context.Context, network, address string) (net.Conn, error)
-	roots *x509.CertPool // who may sign its certificate; nil for whom the machine trusts
+	roots *x509.CertPool // trusted certificate authorities; nil for the system's
 }
 
-// readServer reads Settings.SMTP. Its error does not show the text, which may have a password.
+// readServer parses Settings.SMTP. Its error omits the text, which may contain a password.
 func readServer(text string) (server, error) {
 	wrong := errors.New("must be like smtp://user:password@smtp.example.com:587, or smtps:// for a server with TLS from the start; " +
 		"write signs such as @, / and % in a password as %40, %2F and %25")
@@ -57,32 +57,32 @@ func readServer(text string) (server, error) {
 	return s, nil
 }
 
-// CheckServer says what is wrong with Settings.SMTP, as the end of a sentence that names the setting.
+// CheckServer validates Settings.SMTP. The error text is meant to follow the name of the setting.
 func CheckServer(text string) error {
 	_, err := readServer(text)
 	return err
 }
 
-// isLocal reports whether the server is on this machine, where nobody listens to what passes.
+// isLocal reports whether the server is on this machine, where the connection cannot be intercepted.
 func (s server) isLocal() bool {
 	return slices.Contains([]string{"localhost", "127.0.0.1", "::1"}, s.host)
 }
 
-// send delivers a message to those recipients that the server accepts. It returns when ctx ends.
-// refused has the server's reply for each of the others, and err applies to all recipients that are not in refused.
+// send delivers a message to those recipients that the server accepts. It gives up when ctx is done. refused holds the
+// server's reply for each of the others, and err applies to all recipients that are not in refused.
 func (s server) send(ctx context.Context, m *gomail.Msg, to []string, options ...gomail.Option) (refused map[string]error, err error) {
 	conn, err := s.dial(ctx, "tcp", net.JoinHostPort(s.host, strconv.Itoa(s.port)))
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = conn.Close() }() // the server has answered, or is given up
+	defer func() { _ = conn.Close() }() // the outcome is already known
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
 
 	verify := !s.isLocal() && (s.tls || s.password != "")
 	config := &tls.Config{
 		ServerName:         s.host,
 		RootCAs:            s.roots,
-		InsecureSkipVerify: !verify, //nolint:gosec // for a server that gets no password, or on this machine; it could do without TLS too
+		InsecureSkipVerify: !verify, //nolint:gosec // only if the server is local or gets no password, where TLS is optional anyway
 	}
 	policy := gomail.TLSOpportunistic
 	if verify {

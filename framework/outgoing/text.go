@@ -11,26 +11,27 @@ import (
 	"unsafe"
 )
 
-// Text is bytes in which secrets stand by their names until they leave the station.
+// Text is a byte string that refers to secrets by name. Their values are filled in only when the text is sent.
 type Text []Piece
 
-// Piece is bytes, or the name of a secret.
+// Piece is one part of a Text: either literal bytes or the name of a secret.
 type Piece struct {
 	Bytes  string
 	Secret string
-	Inside Place // of the secret
+	Inside Place // where the secret appears
 }
 
-// Place is what a secret stands in, which decides how its value is written: as it is, unless one of these is given.
+// Place is the context in which a secret appears, which determines how its value is escaped. The zero value means no
+// escaping.
 type Place string
 
-// Places that need an escape.
+// The places that require escaping.
 const (
-	InURL  Place = "url"  // or in the body of a form
-	InJSON Place = "json" // between the quotes of a string
+	InURL  Place = "url"  // in a URL or a form body
+	InJSON Place = "json" // inside a JSON string
 )
 
-// Plain gives a Text without secrets.
+// Plain returns a Text without secrets.
 func Plain(s string) Text {
 	if s == "" {
 		return nil
@@ -38,7 +39,7 @@ func Plain(s string) Text {
 	return Text{{Bytes: s}}
 }
 
-// Size gives about how many bytes of memory the text takes.
+// Size returns the approximate memory use of the text, in bytes.
 func (t Text) Size() int {
 	n := 0
 	for _, p := range t {
@@ -47,7 +48,7 @@ func (t Text) Size() int {
 	return n
 }
 
-// String gives the text for people: a secret is its name, as in "Bearer [secret MAIL_KEY]".
+// String returns the text for display, with secrets shown by name, as in "Bearer [secret MAIL_KEY]".
 func (t Text) String() string {
 	if len(t) == 1 && t[0].Secret == "" {
 		return t[0].Bytes
@@ -63,7 +64,7 @@ func (t Text) String() string {
 	return b.String()
 }
 
-// Join gives several texts as one.
+// Join concatenates texts.
 func Join(parts ...Text) (t Text) {
 	var b strings.Builder
 	flush := func() {
@@ -84,7 +85,7 @@ func Join(parts ...Text) (t Text) {
 	return t
 }
 
-// Escaped gives the text as a name or a value in the query of a URL or in a form.
+// Escaped returns the text escaped for use as a name or value in a URL query or a form.
 func (t Text) Escaped() Text {
 	t = slices.Clone(t)
 	for i, p := range t {
@@ -93,26 +94,27 @@ func (t Text) Escaped() Text {
 	return t
 }
 
-// write gives the value of a secret as it stands in a place.
+// write returns v escaped for the place.
 func (p Place) write(v string) string {
 	switch p {
 	case InURL:
 		return strings.ReplaceAll(url.QueryEscape(v), "+", "%20")
 	case InJSON:
-		quoted, _ := json.Marshal(v) // a string is always JSON
+		quoted, _ := json.Marshal(v) // strings always encode
 		return string(quoted[1 : len(quoted)-1])
 	}
 	return v
 }
 
-// piece is how JSON has a Piece that is no text.
+// piece is the JSON form of a Piece that is a secret or is not valid UTF-8.
 type piece struct {
 	Secret string `json:"secret,omitempty"`
 	Inside Place  `json:"inside,omitempty"`
 	Base64 []byte `json:"base64,omitempty"`
 }
 
-// MarshalJSON gives a string if that says all, else a list: ["Bearer ", {"secret": "KEY"}, {"base64": "/w=="}].
+// MarshalJSON encodes plain UTF-8 text as a string, and any other text as a list: ["Bearer ", {"secret": "KEY"},
+// {"base64": "/w=="}].
 func (t Text) MarshalJSON() ([]byte, error) {
 	list := make([]any, len(t))
 	for i, p := range t {
@@ -134,7 +136,7 @@ func (t Text) MarshalJSON() ([]byte, error) {
 	return json.Marshal(list)
 }
 
-// UnmarshalJSON reads what MarshalJSON gives.
+// UnmarshalJSON decodes the output of MarshalJSON.
 func (t *Text) UnmarshalJSON(b []byte) error {
 	*t = nil
 	if !bytes.HasPrefix(b, []byte("[")) {
