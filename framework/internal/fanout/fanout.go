@@ -1,4 +1,4 @@
-// Package fanout has the generic helpers for requests between stations.
+// Package fanout provides generic helpers for requests between stations.
 package fanout
 
 import (

@@ -1,4 +1,4 @@
-// Package rfc3339 reads the times that clients send.
+// Package rfc3339 parses the timestamps that clients send.
 package rfc3339
 
 import (
@@ -9,10 +9,10 @@ import (
 
 var form = regexp.MustCompile(`^(\d{4}-\d\d-\d\d)[Tt ](\d\d:\d\d:)(\d\d)(\.\d+)?([Zz]|[+-](?:[01]\d|2[0-3]):[0-5]\d)$`)
 
-// Parse reads a date-time as section 5.6 of RFC 3339 defines it, which time.Parse
-// does not: T and Z may be small letters, a space may stand for the T, and a leap
-// second is one. That is the first moment of the next day, as in Unix time. Of a
-// fraction nine digits count. The year has four digits in UTC too, where others write the time again.
+// Parse parses a date-time as defined in RFC 3339, section 5.6, and reports whether it is valid. Unlike time.Parse, it
+// accepts a lowercase T or Z, a space instead of the T, and a leap second. A leap second becomes the first instant of
+// the next day, as in Unix time. Fractions are truncated to nine digits. The year must also have four digits in UTC, so
+// that the time can be formatted again.
 func Parse(s string) (time.Time, bool) {
 	part := form.FindStringSubmatch(s)
 	if part == nil {
@@ -28,7 +28,7 @@ func Parse(s string) (time.Time, bool) {
 	}
 	t = t.Add(leap)
 	if utc := t.UTC(); leap > 0 && !(utc.Day() == 1 && utc.Hour() == 0 && utc.Minute() == 0 && utc.Second() == 0) {
-		return time.Time{}, false // leap seconds end a month
+		return time.Time{}, false // leap seconds occur only at the end of a month
 	}
 	year := t.UTC().Year()
 	return t, year >= 0 && year <= 9999
