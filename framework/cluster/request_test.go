@@ -45,10 +45,10 @@ func TestFetch(t *testing.T) {
 	b := a.join()
 	content := bytes.Repeat([]byte("0123456789abcdef"), 1<<17)
 	b.response(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Get("file") == "empty" {
+		if r.URL.Path == "/api/objects/album@station2/files/empty" {
 			return
 		}
-		if r.URL.Path != "/objects/album@station2" || r.URL.Query().Get("file") != "a & b.jpg" {
+		if r.URL.Path != "/api/objects/album@station2/files/a & b.jpg" {
 			http.NotFound(w, r)
 			return
 		}

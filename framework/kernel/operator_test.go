@@ -332,6 +332,7 @@ func TestOperatorsFileIsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.Dispatcher = kernel.New(o)
+	s.Editor.Kernel = s.Dispatcher
 	s.put(t, "a", drive)
 	f := model.FileChange{Object: "a", Name: "x"}
 	life, err := s.CheckFile(t.Context(), f)

@@ -262,7 +262,7 @@ func (o *Manager) addModules(ctx context.Context, e *validator) error {
 			_, err = o.install(ctx, m.location, m.edit(info.Head, v), p, false)
 		}
 		if err != nil {
-			return errs.Wrap(errs.Unavailable, "publish.Import", err,
+			return errs.Wrap(errs.Unavailable, "sources.Import", err,
 				"Nothing was imported, since the module %s could not be saved: %s", m.path, errs.From(err).Text())
 		}
 	}

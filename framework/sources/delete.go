@@ -67,7 +67,7 @@ func (o *Manager) deleteHere(ctx context.Context, object id.Object, ifMatch stri
 		err = o.storeDeletion(ctx, at)
 	}
 	if err != nil {
-		return errs.Wrap(errs.Unknown, "publish", err, "The object is deleted in the cluster, but this station could not store that yet.")
+		return errs.Wrap(errs.Unknown, "sources", err, "The object is deleted in the cluster, but this station could not store that yet.")
 	}
 	return nil
 }
@@ -165,6 +165,6 @@ func (o *Manager) removeFile(path string, file scriptdir.Script, err error) erro
 	}
 	e := errs.New(errs.Unavailable, "file_not_removable",
 		"The file %s cannot be removed, so the object was not deleted; the station's log says why.", path)
-	e.Op, e.Err = "publish.Delete", err
+	e.Op, e.Err = "sources.Delete", err
 	return e
 }

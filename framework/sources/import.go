@@ -70,7 +70,7 @@ func (o *Manager) importReserved(ctx context.Context, to Importer, object id.Obj
 	o.mu.Unlock()
 	if err != nil && (!sent || !transient(err)) {
 		if e := errs.From(err); e.Kind == errs.Corrupt || e.Kind == errs.Invalid { // the client's archive is at fault, not local storage
-			err = &errs.Error{Kind: errs.Invalid, Code: "bad_archive", Message: e.Text(), Op: "publish.Import", Err: errors.Unwrap(e)}
+			err = &errs.Error{Kind: errs.Invalid, Code: "bad_archive", Message: e.Text(), Op: "sources.Import", Err: errors.Unwrap(e)}
 		}
 		return Imported{}, err
 	}
@@ -165,7 +165,7 @@ func streamArchive(ctx context.Context, to Importer, object id.Object, r io.Read
 		err = e.finish()
 	}
 	if err == nil && !stay() {
-		err = errs.Wrap(errs.Unavailable, "publish.Import", ctx.Err(), "The import was given up before its end.")
+		err = errs.Wrap(errs.Unavailable, "sources.Import", ctx.Err(), "The import was given up before its end.")
 	}
 	if from.err != nil {
 		err = from.err
@@ -205,7 +205,7 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, ope
 	var info storage.ObjectInfo
 	err = Retry(ctx, func() (err error) { info, err = o.Kernel.Imported(ctx, object); return err })
 	if err == nil && info.Hash == "" {
-		return done, errs.Wrap(errs.Unavailable, "publish.Import", open,
+		return done, errs.Wrap(errs.Unavailable, "sources.Import", open,
 			"Storage failed before the object %q was imported, and nothing of it was; try again.", object)
 	}
 	if err == nil {
@@ -230,12 +230,12 @@ func (o *Manager) adopt(ctx context.Context, object id.Object, e *validator, ope
 	}
 	if err != nil {
 		o.Folder.Again(at.path, retryPause)
-		return done, errs.Wrap(errs.Unknown, "publish.Import", errors.Join(err, open),
+		return done, errs.Wrap(errs.Unknown, "sources.Import", errors.Join(err, open),
 			"Storage does not say whether the object %q was imported; look for it once storage answers.", object)
 	}
 	s, err := o.Find(object)
 	if err != nil {
-		return done, errs.Wrap(errs.Unknown, "publish.Import", err,
+		return done, errs.Wrap(errs.Unknown, "sources.Import", err,
 			"The object %q was imported, but a module that it needs has changed meanwhile, so it is out of service: put a source.", object)
 	}
 	o.Log.Info("object was imported", "object", object, "from", e.header.Object, "path", at.path, "version", s.Version)

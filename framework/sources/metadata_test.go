@@ -222,7 +222,7 @@ func TestReadsOfModules(t *testing.T) {
 		}
 	}
 	for what, change := range map[string]func() error{
-		"publish": func() error {
+		"sources": func() error {
 			_, err := h.Publish(ctx, Publication{Object: m, Text: []byte("return 3")})
 			return err
 		},

@@ -210,7 +210,7 @@ func (o *Manager) install(ctx context.Context, at location, e registry.Edit, p *
 		return done, err
 	}
 	if err := o.applySource(ctx, at, done.Source, p, fromFile); err != nil && o.Registry != nil {
-		return done, errs.Wrap(errs.Unknown, "publish", err, "The cluster has the new version, but this station could not store it yet.")
+		return done, errs.Wrap(errs.Unknown, "sources", err, "The cluster has the new version, but this station could not store it yet.")
 	} else if err != nil {
 		return done, err
 	}

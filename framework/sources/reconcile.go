@@ -351,7 +351,7 @@ func (o *Manager) serveError(at location, text []byte, info storage.ObjectInfo, 
 	switch {
 	case at.module != "":
 		o.setModule(at, luahost.Module{
-			Err: errs.Wrap(errs.Source, "publish", why, "The module %s is out of service: %s", at.path, errs.From(why).Text()),
+			Err: errs.Wrap(errs.Source, "sources", why, "The module %s is out of service: %s", at.path, errs.From(why).Text()),
 		}, text, 0)
 	case text == nil:
 		o.serve(at, 0, info.Hash, nil, o.failing(nil, outOfService(at.object, why)))

@@ -68,7 +68,7 @@ func (o *Manager) failing(text []byte, err error) *Script {
 // outOfService returns the error for an object whose source cannot be read from storage.
 func outOfService(object id.Object, why error) error {
 	e := errs.New(errs.Unavailable, model.OutOfService, "The object %q is out of service: %s", object, errs.From(why).Text())
-	e.Op, e.Err = "publish", why
+	e.Op, e.Err = "sources", why
 	return e
 }
 

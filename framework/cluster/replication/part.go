@@ -55,7 +55,8 @@ func (c *Replicator) requestPart(ctx context.Context, from id.Station, object id
 	if from == c.Station {
 		return c.part(ctx, from, q)
 	}
-	return p, c.Peers.Request(ctx, from, partPath, q, &p)
+	err = c.Peers.Request(ctx, from, partPath, q, &p)
+	return p, err
 }
 
 // pull catches this station's replica up with a peer's. epoch is that of the home that needs it. If this replica has commits that

@@ -92,7 +92,8 @@ func (c *Replicator) yields(station id.Station) *batch[uint64, map[id.Object]lin
 		b.do = func(ctx context.Context, epochs map[id.Object]uint64) (at map[id.Object]lineage.CommitID, err error) {
 			ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 			defer cancel()
-			return at, c.Peers.Request(ctx, station, yieldPath, epochs, &at)
+			err = c.Peers.Request(ctx, station, yieldPath, epochs, &at)
+			return at, err
 		}
 		c.yieldBatches[station] = b
 	}

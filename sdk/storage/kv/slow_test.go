@@ -10,6 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/testenv"
 )
 
+func init() { testenv.Rapid(3, 1000) }
+
 func TestConformance(t *testing.T) {
 	testenv.SkipIfRace(t)
 	kvtest.Run(t, options(t, memdb.New()))

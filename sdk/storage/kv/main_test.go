@@ -1,7 +1,0 @@
-package kv_test
-
-import (
-	"github.com/dbbasic/station/sdk/testenv"
-)
-
-func init() { testenv.Rapid(3, 1000) }
