@@ -29,7 +29,7 @@ type flagAlias struct {
 	method    string // GET includes HEAD; with any other method the parameter reaches the script
 	flag      string
 	pathValue string // the path parameter that receives the flag's value; if empty, the value must be "true"
-	pattern   string // of the operation
+	pattern   string // the pattern of the selected operation
 }
 
 var flagAliases = []flagAlias{

@@ -22,9 +22,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// readCallBody reads the body of the request into the call: as it came into Body,
-// with its Type, and the fields of a form into Form too. A multipart form, whose
-// files pass on as they arrive, leaves Form and Uploads alone.
+// readCallBody reads the request body into c.Body and sets c.Type. For a URL-encoded form it also fills c.Form. A
+// multipart form fills only c.Form and c.Uploads; its files are staged as they arrive.
 func (x *exchange) readCallBody(c *model.Call) error {
 	if x.r.Body == nil || x.r.Body == http.NoBody || x.r.ContentLength == 0 {
 		return nil
@@ -37,7 +36,7 @@ func (x *exchange) readCallBody(c *model.Call) error {
 	sent := x.r.Header.Get("Content-Type")
 	media, boundary, err := contentType(sent)
 	if err != nil {
-		media, boundary = essence(sent), boundaryOf(sent) // who calls an object often cannot change what is sent
+		media, boundary = essence(sent), boundaryOf(sent) // be lenient: callers often cannot change what they send
 	}
 	isMultipart := media == "multipart/form-data"
 	if streamed || isMultipart {
@@ -57,8 +56,8 @@ func (x *exchange) readCallBody(c *model.Call) error {
 		if looksLikeJSON(body) {
 			media = "application/json"
 		}
-	case "", "text/plain": // what browsers call a string that a page sends
-		if looksLikeJSON(body) && json.Valid(trimBOM(body)) && utf8.Valid(body) { // a line of a log may begin so, too
+	case "", "text/plain": // browsers label a string body as text/plain
+		if looksLikeJSON(body) && json.Valid(trimBOM(body)) && utf8.Valid(body) { // a log line may also start with a bracket
 			media = "application/json"
 		}
 	case "text/json", "application/csp-report": // older names that are still sent
@@ -71,22 +70,23 @@ func (x *exchange) readCallBody(c *model.Call) error {
 	return err
 }
 
-// unpackBody has a body that is packed read unpacked. All of it counts towards MaxBody then, files
-// of a form too: a few bytes may unpack to a thousand times as many.
+// unpackBody arranges for a gzip body to be decompressed as it is read. The whole body, including the files of a form,
+// then counts toward MaxBody, because it can expand a thousandfold.
 func (x *exchange) unpackBody() error {
 	switch strings.ToLower(x.contentEncoding()) {
 	case "gzip", "x-gzip":
-		compressed := http.MaxBytesReader(nil, x.r.Body, 2*x.maxBody()) // endless empty blocks would never reach the other limit
+		// An endless run of empty blocks would never reach the limit on the decompressed size.
+		compressed := http.MaxBytesReader(nil, x.r.Body, 2*x.maxBody())
 		x.r.Body, x.r.ContentLength, x.gzipped = &gzipBody{ReadCloser: compressed}, -1, true
 		return nil
 	}
 	return x.requireUncompressed()
 }
 
-// gzipBody unpacks a body.
+// gzipBody decompresses a request body.
 type gzipBody struct {
 	io.ReadCloser
-	unpacked *gzip.Reader // nil before the first read, since it begins to read at once
+	unpacked *gzip.Reader // created on the first Read, because gzip.NewReader reads immediately
 }
 
 // Read implements io.Reader.
@@ -104,8 +104,8 @@ func (x *exchange) contentEncoding() string {
 	return strings.Join(x.r.Header["Content-Encoding"], ", ")
 }
 
-// requireUncompressed refuses a body that is packed. Some senders take the header for one of a
-// charset.
+// requireUncompressed returns errs.Unsupported if the body has a content encoding. It tolerates UTF-8, because some
+// clients mistake the header for a charset.
 func (x *exchange) requireUncompressed() error {
 	switch enc := x.contentEncoding(); strings.ToLower(enc) {
 	case "", "identity", "utf-8", "utf8":
@@ -118,8 +118,8 @@ func (x *exchange) requireUncompressed() error {
 
 const formType = "application/x-www-form-urlencoded"
 
-// contentType gives the media type in lower case, and the boundary of a multipart one.
-// A charset means nothing here: JSON has none (RFC 8259), and of forms see utf8Text.
+// contentType returns the lowercase media type and, for a multipart type, the boundary. It ignores the charset: JSON
+// has none (RFC 8259), and utf8Text handles forms.
 func contentType(s string) (media, boundary string, err error) {
 	if s == "" || s == "application/json" || s == formType {
 		return s, "", nil
@@ -131,8 +131,7 @@ func contentType(s string) (media, boundary string, err error) {
 	return media, params["boundary"], nil
 }
 
-// essence gives the media type of a Content-Type whose parameters are malformed, and
-// nothing where there is none.
+// essence returns the media type of a Content-Type whose parameters are malformed, or "" if it has none.
 func essence(s string) string {
 	if i := strings.IndexAny(s, ";,"); i >= 0 {
 		s = s[:i]
@@ -146,7 +145,7 @@ func essence(s string) string {
 
 var boundaryParameter = regexp.MustCompile(`(?i)boundary="?([^";,\s]+)`)
 
-// boundaryOf gives a boundary that should stand in quotes, such as ----=_Part_1.
+// boundaryOf extracts a boundary even if it lacks the required quotes, such as ----=_Part_1.
 func boundaryOf(s string) string {
 	if m := boundaryParameter.FindStringSubmatch(s); m != nil {
 		return m[1]
@@ -154,41 +153,40 @@ func boundaryOf(s string) string {
 	return ""
 }
 
-// looksLikeJSON reports whether a body whose type says form, or nothing, may be
-// meant as JSON: curl -d '{"a":1}' says form. No form encoder writes a bare
-// brace or bracket first.
+// looksLikeJSON reports whether a body that is labeled as a form, or not labeled, may be JSON. For example, curl -d
+// '{"a":1}' labels its body as a form. No form encoder starts with an unescaped brace or bracket.
 func looksLikeJSON(body []byte) bool {
 	body = bytes.TrimLeft(trimBOM(body), " \t\r\n")
 	return len(body) > 0 && (body[0] == '{' || body[0] == '[')
 }
 
-// trimBOM takes off the byte order mark that .NET and PowerShell write before JSON.
+// trimBOM removes the byte order mark that .NET and PowerShell write before JSON.
 func trimBOM(body []byte) []byte { return bytes.TrimPrefix(body, []byte("\ufeff")) }
 
-// body is what the client sends, as it arrives. It bounds how slow that may be.
+// body reads a request body and enforces a minimum transfer rate.
 type body struct {
 	x     *exchange
 	rc    *http.ResponseController
 	read  int64         // bytes
-	took  time.Duration // to wait for them; what the station does between is not the client's time
+	took  time.Duration // time spent waiting for the client; excludes the station's work between reads
 	ended bool
-	err   error // that ended it
+	err   error // the error that ended the body
 }
 
 func (x *exchange) body() *body {
 	return &body{x: x, rc: http.NewResponseController(x.w)}
 }
 
-// Read implements io.Reader. Errors: errs.BodyTimeout, errs.Invalid.
+// Read implements io.Reader. It returns errs.BodyTimeout or errs.Invalid if the body cannot be read.
 func (b *body) Read(p []byte) (int, error) {
 	if b.err != nil {
 		return 0, b.err
 	}
 	if b.ended {
-		return 0, io.EOF // a deadline now would end what follows the body
+		return 0, io.EOF // setting a deadline now would affect reads after the body
 	}
 	began := time.Now()
-	_ = b.rc.SetReadDeadline(began.Add(allowance(b.read) - b.took)) // a recorder in a test has none
+	_ = b.rc.SetReadDeadline(began.Add(allowance(b.read) - b.took)) // a test recorder does not support deadlines
 	n, err := b.x.r.Body.Read(p)
 	b.took += time.Since(began)
 	b.read += int64(n)
@@ -199,9 +197,10 @@ func (b *body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// allowance is how long n bytes may take.
+// allowance returns how long a client may take to send n bytes.
 func allowance(n int64) time.Duration {
-	return bodyGracePeriod + time.Duration(n/minRate)*time.Second + time.Duration(n%minRate)*time.Second/minRate // n may be some GiB
+	// Divide first to avoid overflow: n may be several GiB.
+	return bodyGracePeriod + time.Duration(n/minRate)*time.Second + time.Duration(n%minRate)*time.Second/minRate
 }
 
 func bodyError(err error) error {
@@ -218,10 +217,9 @@ func bodyError(err error) error {
 	return &errs.Error{Kind: errs.Invalid, Code: "bad_body", Op: "api.body", Err: err, Message: message}
 }
 
-const smallBody = 64 << 10 // bytes of a body that arrive in memory; larger ones wait on disk
+const smallBody = 64 << 10 // size in bytes up to which a body is received in memory; larger ones are spooled to disk
 
-// readBody reads the whole body. Errors: errs.TooLarge, errs.BodyTimeout, errs.Busy,
-// errs.Invalid.
+// readBody reads the whole body. It can fail with errs.TooLarge, errs.BodyTimeout, errs.Busy or errs.Invalid.
 func (x *exchange) readBody() ([]byte, error) {
 	if x.r.ContentLength > x.maxBody() {
 		return nil, x.tooLarge()
@@ -229,7 +227,7 @@ func (x *exchange) readBody() ([]byte, error) {
 	in := io.LimitReader(x.body(), x.maxBody()+1)
 	size := int64(smallBody)
 	if n := x.r.ContentLength; 0 <= n && n < size {
-		size = n + 1 // one more byte tells that it has ended
+		size = n + 1 // the extra byte detects the end
 	}
 	buf := make([]byte, size)
 	n, end, err := storage.ReadChunk(in, buf)
@@ -239,14 +237,14 @@ func (x *exchange) readBody() ([]byte, error) {
 	return x.largeBody(buf, in)
 }
 
-// largeBody collects a body in a file, since its client may be slow and there may be many
-// such, and reads that once it is whole. The first bytes are in b, which it uses for the others.
+// largeBody spools a body to a temporary file and loads it once it is complete, so that many slow clients cannot
+// exhaust memory. b holds the first bytes, and is reused as the buffer for the rest.
 func (x *exchange) largeBody(b []byte, in io.Reader) ([]byte, error) {
 	f, err := scratchFile()
 	if err != nil {
 		return nil, errs.Wrap(errs.Unavailable, "api.largeBody", err, "There is no place for a large body now; try again later.")
 	}
-	defer f.Close() //nolint:errcheck // nobody needs it any more
+	defer f.Close() //nolint:errcheck // the file is discarded
 	var size int64
 	defer x.releaseOnly(bodyDisk)
 	for n, end := len(b), false; ; {
@@ -277,8 +275,7 @@ func (x *exchange) largeBody(b []byte, in io.Reader) ([]byte, error) {
 	return whole, nil
 }
 
-// scratchFile gives a file without a name, which is gone once it is closed, however the
-// process ends.
+// scratchFile returns an unlinked temporary file, which disappears when it is closed or the process exits.
 func scratchFile() (*os.File, error) {
 	f, err := os.CreateTemp("", "station-")
 	if err != nil {

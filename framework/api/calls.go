@@ -12,7 +12,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// calls serves GET /api/objects/{id}/calls. There are few, so all are in one answer.
+// calls serves GET /api/objects/{id}/calls. The list is short, so it is not paged.
 func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apitypes.CallList, error) {
 	if errors := p["errors"]; errors != "" && errors != "true" {
 		return nil, errs.New(errs.Invalid, "bad_parameter", `"errors" is true, or left out.`)
@@ -24,19 +24,21 @@ func (x *exchange) calls(ctx context.Context, object id.Object, p args) (*apityp
 	}
 	list = slices.DeleteFunc(list, func(c recorder.EndedCall) bool { return p["errors"] == "true" && c.Sent == nil })
 	if one && len(list) == 0 {
-		_, _, err = x.Monitor.RecordedCall(object, requestID) // which says that there is none
+		_, _, err = x.Monitor.RecordedCall(object, requestID) // returns the not-found error
 	}
 	return &apitypes.CallList{ObjectID: object, Calls: convertAll(list, toCall), Count: len(list)}, err
 }
 
-// makeCall serves POST /api/objects/{id}/calls. It needs a right of its own, since a repeated call acts as who made it.
+// makeCall serves POST /api/objects/{id}/calls. It needs the deploy right, because a replay runs as the original
+// caller.
 func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*apitypes.CallResult, error) {
 	var sent apitypes.CallRequest
 	if _, err := x.readStrictJSON("call", &sent); err != nil {
 		return nil, err
 	}
 	if sent.Replay == "" && sent.Method == "" {
-		return nil, errs.New(errs.Invalid, "bad_body", `"replay" is missing: the request id of the call. For a new call, send its "method".`)
+		return nil, errs.New(errs.Invalid, "bad_body",
+			`"replay" is missing: the request id of the call. For a new call, send its "method".`)
 	}
 	if sent.Replay == "" {
 		return x.sendCall(ctx, object, &sent.ObjectRequest)
@@ -50,7 +52,7 @@ func (x *exchange) makeCall(ctx context.Context, object id.Object, _ args) (*api
 	return x.callResult(ctx, &c, result, err), nil
 }
 
-// sendCall makes the call that a client describes.
+// sendCall runs the call that w describes.
 func (x *exchange) sendCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*apitypes.CallResult, error) {
 	inner, c, err := x.describedCall(ctx, object, w)
 	if err != nil {

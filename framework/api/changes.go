@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	changesPause = 200 * time.Millisecond // between two events: what changes meanwhile is in the next one
-	changesBeat  = 5 * time.Second        // between two that say how the stations are
-	maxNamed     = 100                    // objects that a client names
+	changesPause = 200 * time.Millisecond // minimum interval between events; changes in between are batched
+	changesBeat  = 5 * time.Second        // interval between heartbeats
+	maxNamed     = 100                    // objects that one client may follow by ID
 )
 
-// changes serves GET /api/changes: what changes on all stations, as Server-Sent Events with the cursor behind each as its id. Nothing is
-// kept for a client that is slow: it learns that it has missed something.
+// changes serves GET /api/changes. It streams the changes on all stations as Server-Sent Events, whose IDs are cursors.
+// Nothing is buffered for a slow client; it receives a reset event instead.
 func (x *exchange) changes(ctx context.Context, _ id.Object, p args) error {
 	q, err := x.changesQuery(p)
 	if err != nil {
 		return err
 	}
-	var began, told time.Time // the last event, and the last one with the stations
+	var began, told time.Time // times of the last event and the last heartbeat
 	return x.stream(ctx, func(ctx context.Context) (func() error, error) {
 		pause(ctx, changesPause-time.Since(began))
 		began = time.Now()
@@ -56,7 +56,8 @@ func (x *exchange) changes(ctx context.Context, _ id.Object, p args) error {
 	})
 }
 
-// beats are what changes all the time. All clients share one, which is up to a second old: where many objects fail it costs much.
+// beats caches the heartbeat for up to a second. All clients share it, because it is expensive to compute when many
+// objects are failing.
 type beats struct {
 	mu        sync.Mutex
 	made      time.Time
@@ -69,7 +70,8 @@ func (b *beats) last(ctx context.Context, x *exchange) (*apitypes.Heartbeat, err
 	if time.Since(b.made) < time.Second {
 		return b.heartbeat, nil
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operationTimeout) // others want it, too, if the client leaves
+	// Other clients need the result even if this one disconnects.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), operationTimeout)
 	defer cancel()
 	heartbeat, err := x.beat(ctx)
 	if err == nil {
@@ -91,10 +93,10 @@ func (x *exchange) beat(ctx context.Context) (*apitypes.Heartbeat, error) {
 	return &apitypes.Heartbeat{Stations: x.toStations(&stations), Stats: stats.Stats, Summary: summary.HealthSummary}, nil
 }
 
-// changesQuery reads the parameters of /api/changes.
+// changesQuery parses the parameters of /api/changes.
 func (x *exchange) changesQuery(p args) (q observe.ChangesQuery, err error) {
 	q.Cursor = p["cursor"]
-	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // a browser connects again to the same address
+	if id := x.r.Header.Get("Last-Event-Id"); id != "" { // a browser reconnects with the original URL
 		q.Cursor = id
 	}
 	if names, some := p["object"]; some {
@@ -159,7 +161,7 @@ func toFileChange(f *observe.ChangedFile) apitypes.FileChange {
 	return apitypes.FileChange{ObjectID: f.Object, Name: f.Name, FileInfo: new(toFile(&f.File).FileInfo)}
 }
 
-// sendChanges sends an event. Errors: errs.Busy where too much is in memory.
+// sendChanges sends an event. It returns errs.Busy if the memory quota is exhausted.
 func (x *exchange) sendChanges(c *observe.Changes, event *apitypes.ChangeEvent) error {
 	size := int64(0)
 	for i := range c.Entries {

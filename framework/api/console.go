@@ -12,8 +12,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// The console is a program in the operator's browser (framework/api/console). All addresses below consolePath are one page, which shows what
-// its address says, but for the program's own files.
+// The console is a single-page application for the operator; see package console. Every path below consolePath serves
+// the same page, except for the static files below consoleFiles.
 const (
 	consolePath  = "/console/"
 	consoleFiles = "/console/-/"
@@ -23,7 +23,7 @@ func isConsole(path string) bool {
 	return path+"/" == consolePath || strings.HasPrefix(path, consolePath)
 }
 
-// console answers with the page, or with one of its files.
+// console serves the console's page or one of its static files.
 func (x *exchange) console(context.Context, id.Object, args) error {
 	name, isFile := strings.CutPrefix(x.r.URL.Path, consoleFiles)
 	if !isFile {
@@ -52,7 +52,7 @@ func (x *exchange) console(context.Context, id.Object, args) error {
 	return nil
 }
 
-// openObject leads from the console to an object's own page, with the operator's rights.
+// openObject redirects from the console to an object's page, preserving the operator's rights.
 func (x *exchange) openObject(_ context.Context, _ id.Object, p args) error {
 	object, err := id.ParseObject(p["object"])
 	if err != nil {
@@ -62,7 +62,7 @@ func (x *exchange) openObject(_ context.Context, _ id.Object, p args) error {
 	return nil
 }
 
-// home answers "/": browsers go to the console. Whoever does not prefer HTML gets the 404 of any other path.
+// home serves "/". It redirects browsers to the console. Clients that do not prefer HTML get the usual 404.
 func (x *exchange) home(context.Context, id.Object, args) error {
 	x.w.Header()["Vary"] = []string{"Accept"}
 	if !prefersHTML(x.r.Header["Accept"]) {
@@ -72,23 +72,24 @@ func (x *exchange) home(context.Context, id.Object, args) error {
 	return nil
 }
 
-// seeOther leads a browser to another address.
+// seeOther sends a 303 redirect.
 func (x *exchange) seeOther(address string) {
 	header := x.w.Header()
 	header["Location"], header["Cache-Control"] = []string{address}, []string{"no-store"}
 	x.send(http.StatusSeeOther, nil)
 }
 
-// prefersHTML reports whether a client names HTML in its Accept headers, and JSON not before it: browsers do.
+// prefersHTML reports whether the Accept headers rank HTML above JSON, as those of browsers do.
 func prefersHTML(accept []string) bool {
 	quality := qualities(accept)
 	return quality["text/html"] > quality["application/json"]
 }
 
-// accepts reports whether a client names a value in its Accept-… headers.
+// accepts reports whether the values of an Accept-* header list value with a nonzero quality.
 func accepts(headers []string, value string) bool { return qualities(headers)[value] > 0 }
 
-// qualities reads the values of Accept-… headers, see https://www.rfc-editor.org/rfc/rfc9110#section-12.4.2.
+// qualities returns the quality of each value in an Accept-* header. See
+// https://www.rfc-editor.org/rfc/rfc9110#section-12.4.2.
 func qualities(headers []string) map[string]float64 {
 	found := map[string]float64{}
 	for part := range strings.SplitSeq(strings.Join(headers, ","), ",") {

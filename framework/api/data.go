@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// limit reads the parameter of that name.
+// limit parses the parameter "limit". It returns absent if the parameter is missing.
 func limit(p args, absent int) (int, error) {
 	s, ok := p["limit"]
 	if !ok {
@@ -31,7 +31,7 @@ func limit(p args, absent int) (int, error) {
 
 func checkOrder(p args) error { return oneOf(p, "order", "asc", "desc") }
 
-// oneOf checks a parameter that may be absent, or one of two words.
+// oneOf returns an error if the named parameter is present and is neither a nor b.
 func oneOf(p args, name, a, b string) error {
 	if value, ok := p[name]; ok && value != a && value != b {
 		return errs.New(errs.Invalid, "bad_parameter", "%q is %s or %s.", name, a, b)
@@ -43,10 +43,10 @@ func badCursor() error {
 	return errs.New(errs.Invalid, "bad_cursor", "The cursor is not one that this station gave.")
 }
 
-// cursorOf makes a text a cursor, which survives being pasted into a URL.
+// cursorOf encodes a string as a URL-safe cursor.
 func cursorOf(last string) string { return base64.RawURLEncoding.EncodeToString([]byte(last)) }
 
-// textCursor reads what cursorOf made; without a cursor it is empty.
+// textCursor decodes a cursor made by cursorOf. It returns "" if the parameter is missing.
 func textCursor(p args) (string, error) {
 	cursor, ok := p["cursor"]
 	if !ok {
@@ -77,7 +77,7 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (*apityp
 		return nil, err
 	}
 	if one {
-		q.Prefix, q.Limit = key, 1 // the first with a prefix is the prefix itself
+		q.Prefix, q.Limit = key, 1 // an exact match sorts before all other keys with that prefix
 	}
 	page, more, err := x.Kernel.State(ctx, q)
 	switch {
@@ -106,8 +106,8 @@ func (x *exchange) state(ctx context.Context, object id.Object, p args) (*apityp
 	return response, nil
 }
 
-// setState serves PUT /api/objects/{id}/state?key=K: the body is the value. Its type is not looked
-// at closely: whoever sends curl -d or a file means JSON here.
+// setState serves PUT /api/objects/{id}/state?key=K. The body is the JSON value. The Content-Type check is lenient, so
+// that curl -d works.
 func (x *exchange) setState(ctx context.Context, object id.Object, p args) (*apitypes.KeyConfirmation, error) {
 	if err := x.requireKey(p); err != nil {
 		return nil, err
@@ -157,7 +157,7 @@ func (x *exchange) deleteState(ctx context.Context, object id.Object, p args) (*
 	return &apitypes.KeyConfirmation{ObjectConfirmation: confirmObject(object, "The key is deleted"), Key: p["key"]}, err
 }
 
-// requireKey checks what the requests that change a key have in common.
+// requireKey returns an error if the parameter "key" is missing.
 func (x *exchange) requireKey(p args) error {
 	if _, sent := p["key"]; !sent {
 		return errs.New(errs.Invalid, "bad_parameter", "The parameter \"key\" is missing.")
@@ -181,8 +181,7 @@ func (x *exchange) file(ctx context.Context, object id.Object, _ args) error {
 	return x.sendFile(object, http.StatusOK, &f)
 }
 
-// putFile serves PUT /api/objects/{id}/files/{name}: the body is the file, and passes to storage as it
-// arrives.
+// putFile serves PUT /api/objects/{id}/files/{name}. It streams the request body to storage.
 func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (*apitypes.FileStored, error) {
 	f := model.FileChange{Object: object, Name: x.r.PathValue("name"), RequestID: x.id}
 	var err error
@@ -210,7 +209,7 @@ func (x *exchange) putFile(ctx context.Context, object id.Object, _ args) (*apit
 	return &apitypes.FileStored{ObjectConfirmation: confirmObject(object, message), File: toFile(&stored)}, nil
 }
 
-// ifAbsent reports whether files or keys are put only where there are none.
+// ifAbsent reports whether the request has "If-None-Match: *", which forbids overwriting a file or key.
 func (x *exchange) ifAbsent() (bool, error) {
 	switch none := strings.TrimSpace(strings.Join(x.r.Header.Values("If-None-Match"), ",")); none {
 	case "":
@@ -221,8 +220,7 @@ func (x *exchange) ifAbsent() (bool, error) {
 	return false, errs.New(errs.Invalid, "bad_if_match", "If-None-Match of what is put is *: only if there is none of that name.")
 }
 
-// fileType gives the media type of a body that is a file. What curl says where nobody
-// told it a type stands for none.
+// fileType returns the media type of an uploaded file. It treats formType, which curl sends by default, as no type.
 func (x *exchange) fileType() (string, error) {
 	if err := x.requireUncompressed(); err != nil {
 		return "", err

@@ -21,7 +21,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// try serves POST /api/try. The home of the object has what is to be copied.
+// try serves POST /api/try. The dry run executes on the object's home, which has the data to copy.
 func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryRunResult, error) {
 	var w apitypes.DryRunRequest
 	sent, err := x.readStrictJSON("trial", &w)
@@ -63,19 +63,19 @@ func (x *exchange) try(ctx context.Context, _ id.Object, _ args) (*apitypes.DryR
 	t.Call = c
 	defer inner.release()
 	defer x.Kernel.DropUploads(&t.Call)
-	if inner.usesDraft = t.Draft != nil; !inner.usesDraft { // the draft says itself who may call it
+	if inner.usesDraft = t.Draft != nil; !inner.usesDraft { // a draft declares its own access rules
 		err = inner.allow(call, object)
 	}
 	if err == nil {
 		err = inner.readCallBody(&t.Call)
 	}
-	if err != nil { // as the client of the real call would read it
+	if err != nil { // report it as the client of a real call would see it
 		return x.dryRunResult(ctx, &model.DryRunResult{Call: t.Call, Err: err}), nil
 	}
 	return x.runDryRun(ctx, t)
 }
 
-// readStrictJSON reads the fields of a JSON body, which may have no others, and gives the body.
+// readStrictJSON decodes a JSON body, rejecting unknown fields, and returns the raw body.
 func (x *exchange) readStrictJSON(what string, to any) (sent []byte, err error) {
 	if err = x.requireUncompressed(); err == nil {
 		sent, err = x.readBody()
@@ -89,7 +89,7 @@ func (x *exchange) readStrictJSON(what string, to any) (sent []byte, err error) 
 	return sent, err
 }
 
-// draft reads a source that is not saved; nil for none.
+// draft converts an unsaved source. It returns nil if sent is nil.
 func draft(object id.Object, sent *apitypes.SourceRequest) (*sources.Publication, error) {
 	if sent == nil {
 		return nil, nil
@@ -98,7 +98,7 @@ func draft(object id.Object, sent *apitypes.SourceRequest) (*sources.Publication
 	return &p, err
 }
 
-// describedCall gives the call that a client describes, without its body, and the exchange that it would have come by.
+// describedCall returns a simulated exchange for the request that w describes, and the call without its body.
 func (x *exchange) describedCall(ctx context.Context, object id.Object, w *apitypes.ObjectRequest) (*exchange, model.Call, error) {
 	r, err := buildRequest(ctx, w, x.siteOf(string(object)))
 	if err != nil {
@@ -116,21 +116,26 @@ func (x *exchange) describedCall(ctx context.Context, object id.Object, w *apity
 	return inner, inner.newCall(object, query), nil
 }
 
-// simulatedExchange gives the exchange of a request that is tried: as if it had come to the object's site.
+// simulatedExchange returns an exchange that treats r as a request to the object's site and buffers the response.
 func (x *exchange) simulatedExchange(object id.Object, r *http.Request, caller id.Caller) *exchange {
 	inner := &exchange{
 		listener: x.listener, w: &responseBuffer{header: http.Header{}}, r: r, id: x.id, simulated: true,
 		origin: origin{Sender: sameOrigin, Caller: caller, Site: object, Client: x.Client, Secure: x.Secure},
 	}
 	if !caller.Has(id.RoleOperator) {
-		inner.Proxy = "X-Forwarded-For" // so that an error page says what visitors read
+		inner.Proxy = "X-Forwarded-For" // selects the visitor's version of error pages
 	}
 	return inner
 }
 
-// requestOf gives the request of a call, as far as the answer depends on it.
+// requestOf reconstructs the parts of a call's request that affect the response.
 func requestOf(ctx context.Context, c *model.Call) *http.Request {
-	r := (&http.Request{Method: c.Method, Host: c.Host, URL: &url.URL{Path: c.Path, RawQuery: c.RawQuery}, Header: http.Header{}}).WithContext(ctx)
+	r := (&http.Request{
+		Method: c.Method,
+		Host:   c.Host,
+		URL:    &url.URL{Path: c.Path, RawQuery: c.RawQuery},
+		Header: http.Header{},
+	}).WithContext(ctx)
 	for _, f := range c.Header {
 		r.Header.Add(f.Name, f.Value)
 	}
@@ -178,7 +183,7 @@ func buildRequest(ctx context.Context, w *apitypes.ObjectRequest, site string) (
 	return r, nil
 }
 
-// bodyOf gives the bytes of a body: a text as it is, anything else as JSON.
+// bodyOf returns the body that a JSON value describes: the contents of a string, or any other value as JSON.
 func bodyOf(sent json.RawMessage) (body []byte, media string, err error) {
 	if len(sent) == 0 || string(sent) == "null" {
 		return nil, "", nil
@@ -198,7 +203,7 @@ func parseReply(w *apitypes.Reply) (sources.Reply, error) {
 	body, media, err := bodyOf(w.Body)
 	r := sources.Reply{Status: cmp.Or(w.Status, http.StatusOK), Body: body, Error: w.Error}
 	if media == "" && json.Valid(body) {
-		media = "application/json" // as a server would say
+		media = "application/json" // as a real server would
 	}
 	if media != "" && w.Headers["Content-Type"] == "" {
 		r.Header = append(r.Header, model.Field{Name: "Content-Type", Value: media})
@@ -209,7 +214,7 @@ func parseReply(w *apitypes.Reply) (sources.Reply, error) {
 	return r, err
 }
 
-// runDryRun makes a call that changes nothing, and says what came of it.
+// runDryRun runs a call, discards its changes and returns the report.
 func (x *exchange) runDryRun(ctx context.Context, t sources.DryRun) (*apitypes.DryRunResult, error) {
 	run, err := x.Sources.DryRun(ctx, t)
 	if err != nil {
@@ -275,15 +280,15 @@ func toOutgoingRequest(s *model.OutgoingRequest) *apitypes.OutgoingRequest {
 	return &apitypes.OutgoingRequest{Method: s.Method, URL: s.URL, Headers: headers, Body: s.Body}
 }
 
-// renderResponse returns the response that the client of a call would receive. trial supplies the files of a dry run, and is nil
-// for a live call.
+// renderResponse returns the response that the client of a call would receive. dryRun supplies the files of a dry run,
+// and is nil for a live call.
 func (x *exchange) renderResponse(
 	ctx context.Context, c *model.Call, r model.Result, err error, dryRun *model.DryRunResult,
 ) apitypes.ObjectResponse {
 	inner := x.simulatedExchange(c.Object, requestOf(ctx, c), c.Caller)
 	defer inner.release()
 	inner.invoked, inner.dryRun = true, dryRun
-	if c.Job != nil { // nobody gets what its function returns
+	if c.Job != nil { // a job's return value is discarded
 		r.Status = http.StatusNoContent
 	}
 	if err == nil {
@@ -305,7 +310,7 @@ func (x *exchange) renderResponse(
 	return response
 }
 
-// responseBuffer is an http.ResponseWriter that keeps what it gets, up to maxBufferedResponse bytes of the body.
+// responseBuffer is an http.ResponseWriter that records the response, with up to maxBufferedResponse bytes of the body.
 type responseBuffer struct {
 	header http.Header
 	status int

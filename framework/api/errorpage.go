@@ -15,8 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// Who opens a page, or sends a form, reads an error as a page. Visitors read one sentence, since what the station says to programs
-// and operators means nothing to them. An object may have a page of its own for that.
+// Browsers receive errors as HTML pages. Visitors see a single sentence, because the messages for programs and
+// operators would mean nothing to them. An object can provide its own error page.
 
 var (
 	//go:embed error.html
@@ -38,9 +38,9 @@ type errorPage struct {
 	Code      string
 	Message   string // for visitors
 	RequestID string
-	Start     bool // the site has a page at "/" that may help
+	Start     bool // offer a link to the site's page at "/"
 
-	Cause     string // for operators; empty if the message says all
+	Cause     string // for operators; empty if it adds nothing to Message
 	Traceback string
 	Operator  bool
 }
@@ -59,8 +59,8 @@ func (x *exchange) sendErrorPage(status int, e *errs.Error) {
 	x.sendPage(status, p.write("error"), []string{errorPolicy})
 }
 
-// sendEmptyResultPage tells the operator that the object answers with nothing. Browsers do nothing then, which looks as if the station
-// did not work, and most often the script lacks a `return`.
+// sendEmptyResultPage tells the operator that the script returned nothing, usually because it lacks a `return`. A
+// browser would otherwise stay on the previous page, which makes the station look broken.
 func (x *exchange) sendEmptyResultPage() {
 	p := errorPage{
 		Style: template.CSS(errorStyle), RequestID: x.id,
@@ -77,17 +77,17 @@ func (x *exchange) sendPage(status int, page []byte, policy []string) {
 	x.send(status, page)
 }
 
-// write fills one of the station's templates.
+// write executes the named error template with p.
 func (p *errorPage) write(name string) []byte {
 	var b bytes.Buffer
 	if err := errorTemplate.ExecuteTemplate(&b, name, p); err != nil {
-		panic(err) // the templates have what p has alone
+		panic(err) // the templates use only fields of p
 	}
 	return b.Bytes()
 }
 
-// ownErrorPage gives the page that the object has for errors at its site, with the cause below it for the operator; empty if there is
-// none. One that cannot be shown must not hide the error, and the log says why.
+// ownErrorPage returns the site's custom error page, with the cause appended for the operator. It returns nil if there
+// is none. A failure to render the page is only logged, so that it does not hide the original error.
 func (x *exchange) ownErrorPage(p *errorPage) []byte {
 	if x.Site == "" {
 		return nil
@@ -99,7 +99,10 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 		get = x.dryRun.ErrorPage
 	}
 	page, err := get([]model.Field{
-		{Name: "status", Value: strconv.Itoa(p.Status)}, {Name: "code", Value: p.Code}, {Name: "message", Value: p.Message}, {Name: "request_id", Value: p.RequestID},
+		{Name: "status", Value: strconv.Itoa(p.Status)},
+		{Name: "code", Value: p.Code},
+		{Name: "message", Value: p.Message},
+		{Name: "request_id", Value: p.RequestID},
 	})
 	if err != nil && x.logLimiter.Allow() {
 		x.log.Warn("the error page of an object cannot be shown", "object", x.Site, "request_id", x.id, "error", err)
@@ -110,7 +113,7 @@ func (x *exchange) ownErrorPage(p *errorPage) []byte {
 	return page
 }
 
-// hasStart reports whether the site has another page at "/" that the caller may open.
+// hasStart reports whether the site has a page at "/" that the caller may open, and the request was for another path.
 func (x *exchange) hasStart() bool {
 	if x.Site == "" || x.r.URL.Path == "/" {
 		return false
@@ -126,13 +129,15 @@ func (x *exchange) hasStart() bool {
 	return slices.Contains(methods, http.MethodGet)
 }
 
-// isVisitors reports whether a request came from where the station's operator does not.
+// isVisitors reports whether the request came through the public listener or a proxy.
 func (x *exchange) isVisitors() bool { return x.ObjectsOnly || x.Proxy != "" }
 
-// visitorMessage says to a visitor what an error means for him. What a script says itself is written for him.
+// visitorMessage returns the error message to show to a visitor. A script's own message is written for visitors, so it
+// is used unchanged.
 func (x *exchange) visitorMessage(status int, e *errs.Error) string {
 	switch {
-	case x.invoked && e.Kind == errs.Refused && e.Message != "" && e.CodeOf() != "no_such_file": // files.response says that to programs
+	// The no_such_file message of files.response is meant for programs.
+	case x.invoked && e.Kind == errs.Refused && e.Message != "" && e.CodeOf() != "no_such_file":
 		return e.Message
 	case e.CodeOf() == "unknown_host":
 		return "There is no website at this address."

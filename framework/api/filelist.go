@@ -18,14 +18,15 @@ func toFile(f *storage.File) apitypes.File {
 	return apitypes.File{Name: f.Name, FileInfo: info}
 }
 
-// listed is a file or a group of files: then Name is what they begin with, Size the sum of theirs, and Time that of the newest.
+// listed is a file or a group of files. For a group, Name is the common prefix, Size is the total size, and Time is the
+// time of the newest file.
 type listed struct {
 	storage.File
-	count int    // of the files in a group; 0 for a file
-	place string // in the list: rows are sorted by it
+	count int    // number of files in a group; 0 for a file
+	place string // the sort key
 }
 
-// files serves GET /api/objects/{id}/files. Its cursor is the place of the last file or group in base64.
+// files serves GET /api/objects/{id}/files. Its cursor is the sort key of the last file or group in base64.
 func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apitypes.FileList, error) {
 	if err := oneOf(p, "order", "name", "newest"); err != nil {
 		return nil, err
@@ -41,7 +42,7 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apityp
 	q := storage.FilesQuery{Object: object, Prefix: p["prefix"]}
 	delimiter, newest := p["delimiter"], p["order"] == "newest"
 	if delimiter == "" && !newest && pageSize < math.MaxInt {
-		q.After, q.Limit = after, pageSize // no other file has to be read
+		q.After, q.Limit = after, pageSize // storage can page in this order
 	}
 	all, more, err := x.listFiles(ctx, q)
 	if err != nil {
@@ -76,7 +77,8 @@ func (x *exchange) files(ctx context.Context, object id.Object, p args) (*apityp
 	return list, nil
 }
 
-// groupFiles makes one row of files whose names are the same from a byte on up to the next delimiter. Files come sorted by name.
+// groupFiles merges the files whose names match up to the first delimiter at or after byte offset from. The files must
+// be sorted by name.
 func groupFiles(files []storage.File, from int, delimiter string) []listed {
 	rows := make([]listed, 0, len(files))
 	for _, f := range files {

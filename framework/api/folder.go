@@ -17,8 +17,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// putFolder serves PUT /api/objects/{id}/files?prefix=FOLDER/: the body is a tar file, whose files pass to storage as
-// they arrive.
+// putFolder serves PUT /api/objects/{id}/files?prefix=FOLDER/. The body is a tar archive, whose files are streamed to
+// storage.
 func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*apitypes.FolderStored, error) {
 	if err := x.tarBody(); err != nil {
 		return nil, err
@@ -38,7 +38,7 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	t := folderTar{body: x.body()}
 	t.Reader = tar.NewReader(io.MultiReader(t.body, cut{}))
 	stored, deleted, err := x.storeFolder(ctx, f, t.next)
-	if err = cmp.Or(t.body.err, err); err != nil { // what ended the body made the archive a bad one
+	if err = cmp.Or(t.body.err, err); err != nil { // a failure to read the body explains a malformed archive
 		return nil, err
 	}
 	message := fmt.Sprintf("The folder is stored; files: %d, old ones deleted: %d", stored, deleted)
@@ -54,7 +54,8 @@ func (x *exchange) putFolder(ctx context.Context, object id.Object, p args) (*ap
 	}, nil
 }
 
-// folderTar is a folder as tar writes it. One that breaks off has no end, where package tar finds one between two files.
+// folderTar reads a folder from a tar archive. A truncated archive is an error, even if it is cut between two files,
+// which package tar would accept as the end.
 type folderTar struct {
 	*tar.Reader
 	body *body
@@ -63,12 +64,12 @@ type folderTar struct {
 	firstSkipped string
 }
 
-// next goes on to the next file. After the last one it gives io.EOF, once the body has ended.
+// next advances to the next file. After the last one it drains the body and returns io.EOF.
 func (t *folderTar) next() (name string, r io.Reader, err error) {
 	for {
 		h, err := t.Next()
 		switch {
-		case err == io.EOF: //nolint:errorlint // one that is wrapped is no end
+		case err == io.EOF: //nolint:errorlint // only an unwrapped io.EOF marks the end
 			if _, err := io.Copy(io.Discard, t.body); err != nil {
 				return "", nil, err
 			}
@@ -80,13 +81,14 @@ func (t *folderTar) next() (name string, r io.Reader, err error) {
 			t.firstSkipped = cmp.Or(t.firstSkipped, clip(strings.TrimPrefix(h.Name, "./")))
 		case h.Typeflag == tar.TypeReg:
 			return strings.TrimPrefix(h.Name, "./"), t, nil
-		case h.Typeflag != tar.TypeDir && h.Typeflag != tar.TypeXGlobalHeader: // git writes the last
-			return "", nil, errs.New(errs.Invalid, "bad_archive", "%q is no file but a link or the like; tar follows links with -h.", clip(h.Name))
+		case h.Typeflag != tar.TypeDir && h.Typeflag != tar.TypeXGlobalHeader: // git writes a global header
+			return "", nil, errs.New(errs.Invalid, "bad_archive",
+				"%q is no file but a link or the like; tar follows links with -h.", clip(h.Name))
 		}
 	}
 }
 
-// Read implements io.Reader for the bytes of the file that next has found.
+// Read implements io.Reader for the current file.
 func (t *folderTar) Read(b []byte) (int, error) {
 	n, err := t.Reader.Read(b)
 	if err != nil && err != io.EOF { //nolint:errorlint // as above

@@ -11,34 +11,34 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// In a cluster each object has one home, the station that runs its calls and has its data. Clients
-// may ask any station: it checks who asks and what he may do, and passes the request on as it came.
+// In a cluster each object has one home, the station that runs its calls and owns its data. A client can send a request
+// to any station, which identifies the caller, checks its rights and forwards the request unchanged.
 
-// forwardingHeader tells the other station what this one has found out. Only the listener for stations
-// reads it, so that what a client sends under this name means nothing.
+// forwardingHeader carries the results of those checks to the other station. Only the listener for stations reads it,
+// so clients cannot forge it.
 const forwardingHeader = "X-Passed-On"
 
-// forwarded is the value of forwardingHeader, as JSON.
+// forwarding is the JSON value of forwardingHeader.
 type forwarding struct {
-	From    id.Station // that the client asked
-	Times   int        // that the request was passed on
-	ID      string     // of the request
+	From    id.Station // the station that the client contacted
+	Times   int        // how often the request has been forwarded
+	ID      string     // the request ID
 	Origin  origin
-	Serving Serving // of the listener at which the client asked
+	Serving Serving // configuration of the listener that the client contacted
 }
 
-// maxForwards is how often a request is passed on: a station that was the home until a moment ago
-// may know the new one.
+// maxForwards limits how often a request is forwarded. The second hop lets a former home forward to the new one.
 const maxForwards = 2
 
-// forward has another station answer, until ctx ends.
+// forward proxies the request to another station until ctx is canceled.
 func (x *exchange) forward(ctx context.Context, to id.Station, object id.Object) error {
 	p := forwarding{From: x.station, ID: x.id, Origin: x.origin, Serving: x.Serving}
 	if x.forwarded != nil {
 		p.From, p.Times = x.forwarded.From, x.forwarded.Times
 	}
 	if p.Times++; p.Times > maxForwards {
-		return errs.New(errs.Unavailable, "home_unknown", "The stations do not agree yet which one runs the object %q; nothing was changed, try again.", object)
+		return errs.New(errs.Unavailable, "home_unknown",
+			"The stations do not agree yet which one runs the object %q; nothing was changed, try again.", object)
 	}
 	text, err := json.Marshal(p)
 	if err != nil {
@@ -50,8 +50,8 @@ func (x *exchange) forward(ctx context.Context, to id.Station, object id.Object)
 	return x.Cluster.ForwardHTTP(x.w, r, to)
 }
 
-// acceptForwarded takes over what another station has found out about a request. One without that is the
-// other station's own: it reads a file of this one's copy.
+// acceptForwarded restores the request's ID and origin from forwardingHeader. A request without the header comes from
+// the other station itself, which is reading a file from this station's replica.
 func (x *exchange) acceptForwarded() error {
 	x.forwarded = &forwarding{}
 	text := x.r.Header.Get(forwardingHeader)
@@ -61,7 +61,8 @@ func (x *exchange) acceptForwarded() error {
 	}
 	if err := json.Unmarshal([]byte(text), x.forwarded); err != nil {
 		x.id = id.NewRequest()
-		return errs.Wrap(errs.Internal, "api.believe", err, "The stations of the cluster do not understand each other; do they run the same version?")
+		return errs.Wrap(errs.Internal, "api.believe", err,
+			"The stations of the cluster do not understand each other; do they run the same version?")
 	}
 	x.id, x.origin = x.forwarded.ID, x.forwarded.Origin
 	x.listener = &listener{shared: x.shared, Serving: x.forwarded.Serving}
@@ -69,9 +70,8 @@ func (x *exchange) acceptForwarded() error {
 	return nil
 }
 
-// forwardTarget gives the station that must answer an operation; empty where this one does. Who names
-// a station looks at its own copy, but a change is made where the object's address without a
-// station makes it.
+// forwardTarget returns the station that must serve an operation, or "" for this one. A read of "id@station" uses the
+// named station's replica, but a change ignores the station in the address.
 func (x *exchange) forwardTarget(at placement, readOnly bool, object id.Object, station id.Station) id.Station {
 	switch {
 	case station != "" && readOnly:
@@ -84,7 +84,7 @@ func (x *exchange) forwardTarget(at placement, readOnly bool, object id.Object, 
 	return ""
 }
 
-// checkStation refuses the address of an object at a station that is not there.
+// checkStation returns errs.NotFound if an address names an unknown station.
 func (x *exchange) checkStation(station id.Station) error {
 	if station == "" || station == x.station {
 		return nil

@@ -12,10 +12,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// jobsPage is how many objects are listed, unless a client asks for another number.
+// jobsPage is the default page size of /api/jobs.
 const jobsPage = 100
 
-// jobs serves GET /api/jobs. Its cursor is the last id.
+// jobs serves GET /api/jobs. Its cursor is the last object ID.
 func (x *exchange) jobs(ctx context.Context, _ id.Object, p args) (*apitypes.JobSummaryList, error) {
 	q := storage.ObjectsQuery{}
 	var err error

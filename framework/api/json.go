@@ -16,12 +16,14 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// checkKnownFields refuses an object with fields that the struct lacks, where something else than what was meant would happen. Errors: errs.Invalid.
+// checkKnownFields returns errs.Invalid if body has a field that the struct lacks. Use it where ignoring a misspelled
+// field would change the meaning of a request.
 func checkKnownFields(body []byte, to any) error {
 	d := json.NewDecoder(bytes.NewReader(trimBOM(body)))
 	d.DisallowUnknownFields()
 	if err := d.Decode(to); err != nil {
-		return errs.New(errs.Invalid, "bad_json", "The body has a field that means nothing here: %s.", strings.TrimPrefix(err.Error(), "json: "))
+		return errs.New(errs.Invalid, "bad_json",
+			"The body has a field that means nothing here: %s.", strings.TrimPrefix(err.Error(), "json: "))
 	}
 	return nil
 }
@@ -73,9 +75,8 @@ func confirmObject(object id.Object, message string) apitypes.ObjectConfirmation
 	return apitypes.ObjectConfirmation{Confirmation: confirm(message), ObjectID: object}
 }
 
-// jsonFields reads the fields of a struct from a JSON object, by their exact names, where
-// encoding/json takes those in other cases of letters too. Errors: errs.Invalid, also for
-// text that is not UTF-8, of which encoding/json would make another text.
+// jsonFields decodes a JSON object into a struct. Unlike encoding/json, it matches field names case-sensitively, and
+// rejects invalid UTF-8 instead of replacing it. All errors are errs.Invalid.
 func jsonFields(body []byte, what string, to any) error {
 	var sent map[string]json.RawMessage
 	err := json.Unmarshal(trimBOM(body), &sent)
@@ -110,11 +111,15 @@ func setFields(to reflect.Value, sent map[string]json.RawMessage) error {
 	return nil
 }
 
-// inField says in the words of JSON, and not of Go, what is wrong with a field; nil if nothing is.
+// inField rephrases a field's decoding error in terms of JSON types instead of Go types. It returns nil if err is nil.
 func inField(name string, err error) error {
 	if wrong, is := errors.AsType[*json.UnmarshalTypeError](err); is {
 		kinds := map[reflect.Kind]string{
-			reflect.String: "a string", reflect.Bool: "true or false", reflect.Slice: "an array", reflect.Map: "an object", reflect.Struct: "an object",
+			reflect.String: "a string",
+			reflect.Bool:   "true or false",
+			reflect.Slice:  "an array",
+			reflect.Map:    "an object",
+			reflect.Struct: "an object",
 		}
 		want := cmp.Or(kinds[wrong.Type.Kind()], "a whole number")
 		if wrong.Type == reflect.TypeFor[[]byte]() {

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// logs serves GET /api/objects/{id}/logs, and /api/logs where object is empty.
+// logs serves GET /api/objects/{id}/logs and, if object is empty, GET /api/logs.
 func (x *exchange) logs(ctx context.Context, object id.Object, p args) (*apitypes.LogPage, error) {
 	q, err := logsQuery(object, p, logsParams)
 	if err != nil {
@@ -24,7 +24,7 @@ func (x *exchange) logs(ctx context.Context, object id.Object, p args) (*apitype
 	}
 	page, err := x.Logs.Read(ctx, q)
 	if page.Next == "" || len(page.Entries) == q.Limit {
-		page.Scanned = 0 // it counts where the scan was cut short
+		page.Scanned = 0 // reported only if the scan stopped early
 	}
 	return &apitypes.LogPage{
 		ObjectID:   object,
@@ -51,7 +51,7 @@ func toStoredLogEntry(e *logs.Entry) apitypes.LogEntry {
 	return entry
 }
 
-// logsPage is how many entries are in memory, unless a client asks for another number.
+// logsPage is the default page size for log entries.
 const logsPage = 100
 
 // logsQuery parses a log query. params lists the parameters of the operation; all others filter by field.
@@ -79,8 +79,7 @@ func logsQuery(object id.Object, p args, params string) (q storage.LogsQuery, er
 // fieldPrefix marks a log field whose name is also the name of a parameter or an alias flag.
 const fieldPrefix = "field."
 
-// columns are what the station knows of an entry. Scripts have no fields of
-// these names that anybody would see.
+// columns lists the built-in fields of a log entry. They hide a script's fields of the same names.
 const columns = "entry_id timestamp level message object_id"
 
 // fieldFilters returns a filter for each parameter that is not in params. It returns errs.Invalid for a reserved name.
@@ -93,7 +92,8 @@ func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
 			values[field] = value
 		case slices.Contains(known, name):
 		case slices.Contains(reserved, name):
-			return nil, errs.New(errs.Invalid, "unknown_parameter", "Not known here: %q. Known are %s, and names of fields; that of one which is called like a parameter is written %sNAME.",
+			return nil, errs.New(errs.Invalid, "unknown_parameter",
+				"Not known here: %q. Known are %s, and names of fields; that of one which is called like a parameter is written %sNAME.",
 				name, strings.TrimSuffix(params, " *"), fieldPrefix)
 		default:
 			if _, prefixed := p[fieldPrefix+name]; !prefixed {
@@ -102,7 +102,8 @@ func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
 		}
 	}
 	if len(values) > storage.MaxFields {
-		return nil, errs.New(errs.Invalid, "bad_field", "The query asks for %d fields; at most %d are allowed.", len(values), storage.MaxFields)
+		return nil, errs.New(errs.Invalid, "bad_field",
+			"The query asks for %d fields; at most %d are allowed.", len(values), storage.MaxFields)
 	}
 	var fields []storage.FieldFilter
 	for _, name := range slices.Sorted(maps.Keys(values)) {
@@ -111,8 +112,8 @@ func fieldFilters(p args, params string) ([]storage.FieldFilter, error) {
 	return fields, nil
 }
 
-// timeParam reads a point in time from 1970 on: RFC 3339, or seconds since then. It is
-// zero where the parameter is absent.
+// timeParam parses a time from 1970 onward, in RFC 3339 or as Unix seconds. It returns the zero time if the parameter
+// is absent.
 func timeParam(p args, name string) (time.Time, error) {
 	s, ok := p[name]
 	if !ok {
@@ -120,7 +121,7 @@ func timeParam(p args, name string) (time.Time, error) {
 	}
 	at, ok := epoch(s)
 	if !ok {
-		// A "+" that was not escaped arrives as a space, and no time has one there.
+		// An unescaped "+" before the zone offset arrives as a space.
 		if n := len(s) - len(" 01:00"); n > 0 && s[n] == ' ' {
 			s = s[:n] + "+" + s[n+1:]
 		}
@@ -128,15 +129,16 @@ func timeParam(p args, name string) (time.Time, error) {
 		ok = ok && at.Unix() >= 0
 	}
 	if !ok {
-		return at, errs.New(errs.Invalid, "bad_parameter", "%q is a time such as 2026-01-31T12:00:00Z, or seconds since 1970; %q is neither.", name, clip(s))
+		return at, errs.New(errs.Invalid, "bad_parameter",
+			"%q is a time such as 2026-01-31T12:00:00Z, or seconds since 1970; %q is neither.", name, clip(s))
 	}
 	if at.UnixMicro() == 0 {
-		at = time.UnixMicro(1) // 0 crosses to the kernel as no time at all
+		at = time.UnixMicro(1) // 0 would be transmitted as "no time"
 	}
 	return at, nil
 }
 
-// epoch reads seconds since 1970, with or without a fraction, up to the year 9999.
+// epoch parses Unix seconds with an optional fraction, up to the year 9999.
 func epoch(s string) (time.Time, bool) {
 	whole, fraction, _ := strings.Cut(s, ".")
 	seconds, err := strconv.ParseUint(whole, 10, 64)
@@ -147,7 +149,7 @@ func epoch(s string) (time.Time, bool) {
 	return time.Unix(int64(seconds), int64(nanos)), err == nil
 }
 
-// levels reads the parameter "level": levels in any case, separated by commas.
+// levels parses the parameter "level", a case-insensitive, comma-separated list.
 func levels(p args) ([]storage.Level, error) {
 	s, ok := p["level"]
 	if !ok {
@@ -158,7 +160,8 @@ func levels(p args) ([]storage.Level, error) {
 	for name := range strings.SplitSeq(s, ",") {
 		level := storage.Level(strings.ToUpper(strings.TrimSpace(name)))
 		if !slices.Contains(known, level) {
-			return nil, errs.New(errs.Invalid, "bad_parameter", `"level" is one or several of DEBUG, INFO, WARNING, ERROR, CRITICAL; %q is none.`, clip(name))
+			return nil, errs.New(errs.Invalid, "bad_parameter",
+				`"level" is one or several of DEBUG, INFO, WARNING, ERROR, CRITICAL; %q is none.`, clip(name))
 		}
 		found = append(found, level)
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// metadata serves GET /api/objects/{id}: what the script declares, then what the station knows.
+// metadata serves GET /api/objects/{id}.
 func (x *exchange) metadata(ctx context.Context, object id.Object, _ args) (*apitypes.MetadataResponse, error) {
 	m, err := x.Sources.Metadata(ctx, x.Caller, object)
 	if err != nil {

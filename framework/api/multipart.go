@@ -15,9 +15,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// readForm reads a multipart form into the call: its fields into Form, and its
-// files, which pass to the kernel as they arrive, into Uploads. After an error
-// Uploads holds those that the kernel has.
+// readForm reads the fields of a multipart form into c.Form. It stages the files as they arrive and lists them in
+// c.Uploads. After an error, c.Uploads holds the files staged so far.
 func (x *exchange) readForm(c *model.Call, boundary string) error {
 	if boundary == "" {
 		return errs.New(errs.Invalid, "bad_form", "The Content-Type of the multipart form names no boundary.")
@@ -26,11 +25,12 @@ func (x *exchange) readForm(c *model.Call, boundary string) error {
 		return x.tooLarge()
 	}
 	body := &formBody{body: x.body(), free: smallBody}
-	parts := multipart.NewReader(io.MultiReader(body, strings.NewReader("\r\n"), cut{}), boundary) // the last boundary may lack the line break
+	// The final boundary may lack its line break.
+	parts := multipart.NewReader(io.MultiReader(body, strings.NewReader("\r\n"), cut{}), boundary)
 	for {
 		part, err := parts.NextPart()
-		if err == io.EOF || err != nil && body.read == 0 { //nolint:errorlint // one that is wrapped says that the form was cut
-			_, err = io.Copy(io.Discard, body) // to its end, so that net/http sees the client go
+		if err == io.EOF || err != nil && body.read == 0 { //nolint:errorlint // a wrapped io.EOF means that the form is truncated
+			_, err = io.Copy(io.Discard, body) // drain it, so that net/http can detect a disconnect
 			return body.fault(err)
 		}
 		if err != nil {
@@ -39,7 +39,7 @@ func (x *exchange) readForm(c *model.Call, boundary string) error {
 		names := namesOf(part.Header.Get("Content-Disposition"))
 		field := names["name"]
 		if field == "" {
-			continue // no script could ask for it
+			continue // scripts cannot access an unnamed part
 		}
 		if name, isFile := names["filename"]; isFile {
 			err = x.readFormFile(c, body, part, field, name)
@@ -56,7 +56,7 @@ func badForm(err error) error {
 	return &errs.Error{Kind: errs.Invalid, Code: "bad_form", Op: "api.takeForm", Err: err, Message: "The multipart form is malformed."}
 }
 
-// namesOf gives the name of a part and the filename of its file, as far as its Content-Disposition has them.
+// namesOf returns the "name" and "filename" parameters of a Content-Disposition header, if present.
 func namesOf(disposition string) map[string]string {
 	_, names, err := mime.ParseMediaType(disposition)
 	if err != nil { // such as filename=my file.txt
@@ -71,7 +71,7 @@ func namesOf(disposition string) map[string]string {
 var nameParameter = regexp.MustCompile(`(?i);\s*(name|filename)\s*=\s*("[^"]*"|[^;]*)`)
 
 func readFormField(c *model.Call, body *formBody, part *multipart.Part, name string) error {
-	value, err := io.ReadAll(part) // body bounds it
+	value, err := io.ReadAll(part) // formBody limits the size
 	if err != nil {
 		return body.fault(err)
 	}
@@ -79,7 +79,7 @@ func readFormField(c *model.Call, body *formBody, part *multipart.Part, name str
 	return err
 }
 
-// readFormFile hands one file to the kernel.
+// readFormFile stages one file and appends it to c.Uploads.
 func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.Part, field, name string) error {
 	if c.Method == http.MethodGet || c.Method == http.MethodHead {
 		return errs.New(errs.Invalid, "bad_form", "A %s request cannot upload files; send the form with POST.", c.Method)
@@ -90,21 +90,21 @@ func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.P
 		return badForm(errors.New("the name of a file is too long"))
 	}
 	if _, _, err := contentType(u.Type); err != nil || storage.CheckMediaType(u.Type) != nil {
-		u.Type = essence(u.Type) // mail gateways pass on what somebody's mail program wrote
+		u.Type = essence(u.Type) // email gateways relay whatever the email client wrote
 	}
 	file := &filePart{body: body, part: part}
 	first := make([]byte, 1)
 	if n, _, err := storage.ReadChunk(file, first); err != nil {
 		return err
 	} else if first = first[:n]; n == 0 && name == "" {
-		return nil // what a browser sends where no file was chosen
+		return nil // browsers send this if no file was chosen
 	}
 	if len(c.Uploads) == maxParts {
 		return errs.New(errs.TooLarge, "", "The form has more than %d files.", maxParts)
 	}
 	ctx, cancel := x.detached()
 	defer cancel()
-	if !x.usesDraft { // a draft may have other handlers than the object
+	if !x.usesDraft { // a draft may have different handlers
 		if err := x.Sources.CheckHandler(ctx, c.Object, c.Method, c.Route); err != nil {
 			return err
 		}
@@ -118,14 +118,14 @@ func (x *exchange) readFormFile(c *model.Call, body *formBody, part *multipart.P
 	return nil
 }
 
-// filePart is the bytes of one file of a form.
+// filePart reads one file of a form.
 type filePart struct {
 	body *formBody
 	part *multipart.Part
 }
 
-// Read implements io.Reader. Errors: those of formBody, and errs.TooLarge for
-// files that are too large together.
+// Read implements io.Reader. It returns the errors of formBody, and errs.TooLarge if the form's files exceed maxFiles
+// in total.
 func (f *filePart) Read(b []byte) (int, error) {
 	n, err := f.part.Read(b)
 	if f.body.files += int64(n); f.body.files > maxFiles {
@@ -137,15 +137,15 @@ func (f *filePart) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// formBody is the body of a form as it arrives. Beside its time it bounds its bytes, but
-// for those of files: fields, headers of parts and what stands between them.
+// formBody reads the body of a multipart form. In addition to the time limit of body, it limits the size of everything
+// except file contents: fields, part headers and boundaries.
 type formBody struct {
 	*body
-	files int64 // bytes that went to files
-	free  int64 // bytes beside files for which memory has been taken
+	files int64 // bytes of file contents read so far
+	free  int64 // bytes of other data for which memory is reserved
 }
 
-// Read implements io.Reader. Errors: as readBody.
+// Read implements io.Reader. It returns the same errors as readBody.
 func (b *formBody) Read(p []byte) (int, error) {
 	n, err := b.body.Read(p)
 	if b.err == nil {
@@ -157,7 +157,7 @@ func (b *formBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// bound takes memory for what is no file's, as far as there is any.
+// bound enforces the size limit and reserves memory for the data outside of files.
 func (b *formBody) bound() error {
 	other := b.read - b.files
 	if other > b.x.maxBody() || b.x.gzipped && b.read > b.x.maxBody() {
@@ -172,15 +172,14 @@ func (b *formBody) bound() error {
 	return nil
 }
 
-// cut ends a form that does not end by itself, with its last boundary: multipart takes a form that is cut in the headers
-// of a part for one that is whole.
+// cut is appended to a body to turn truncation into io.ErrUnexpectedEOF. Package multipart would otherwise treat a form
+// that is cut within a part's headers as complete.
 type cut struct{}
 
 // Read implements io.Reader.
 func (cut) Read([]byte) (int, error) { return 0, io.ErrUnexpectedEOF }
 
-// fault gives the error of a form, nil for none: the body's own, or else that
-// it is malformed.
+// fault returns the body's read error if there is one. Otherwise it reports a non-nil err as a malformed form.
 func (b *formBody) fault(err error) error {
 	if err == nil || b.err != nil {
 		return b.err

@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// jsonObject is an object of the document.
+// jsonObject is a JSON object in the OpenAPI document.
 type jsonObject = map[string]any
 
 // openapi serves GET /api/openapi.json, an OpenAPI 3.1 description of the operations and of the objects in service.

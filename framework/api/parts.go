@@ -19,7 +19,7 @@ import (
 
 // Parts are the parts of a station that the handlers call. All fields are required.
 type Parts struct {
-	Version string // of the binary
+	Version string // the binary's version
 	Kernel  *kernel.Dispatcher
 	Sources *sources.Manager
 	Jobs    *scheduler.Admin

@@ -24,7 +24,9 @@ func (x *exchange) servePublic() error {
 	name, err := x.objectName()
 	if err != nil {
 		host, _ := hostName(x.r.Host)
-		return errs.New(errs.NotFound, "no_such_path", "There is nothing at %q: no script names %q in `object.host`. Public objects are at /objects/{id}.", clip(x.r.URL.Path), clip(host))
+		return errs.New(errs.NotFound, "no_such_path",
+			"There is nothing at %q: no script names %q in `object.host`. Public objects are at /objects/{id}.",
+			clip(x.r.URL.Path), clip(host))
 	}
 	object, err := id.ParseObject(name)
 	if err != nil {
@@ -37,7 +39,7 @@ func (x *exchange) servePublic() error {
 	return x.invoke(object, "", query)
 }
 
-// checkRate refuses visitors who ask too much. Errors: errs.Busy.
+// checkRate applies the rate limit of the public listener. It returns errs.Busy if the client exceeds it.
 func (x *exchange) checkRate() error {
 	if !x.ObjectsOnly || x.Rate == 0 {
 		return nil
@@ -45,29 +47,29 @@ func (x *exchange) checkRate() error {
 	return x.limiter.admit(x.r.Context(), x.Client)
 }
 
-// rateLimiter bounds what each client address asks for, see https://en.wikipedia.org/wiki/Token_bucket.
+// rateLimiter limits the request rate of each client address. See https://en.wikipedia.org/wiki/Token_bucket.
 type rateLimiter struct {
 	perSecond int
 	clients   *lru.Cache[netip.Addr, *rate.Limiter]
 }
 
 const (
-	maxClients = 10_000          // that are known at once; who asked longest ago is forgotten first
-	burst      = 10              // seconds whose requests may come at once: a page asks for many files
-	maxWait    = 5 * time.Second // for those beyond that: a browser sends few at once, and so the others later
+	maxClients = 10_000          // clients tracked at once; the least recently seen is evicted
+	burst      = 10              // bucket size in seconds of requests; a page loads many files
+	maxWait    = 5 * time.Second // longest delay beyond the burst; a delayed browser sends its other requests later
 )
 
-// newRateLimiter gives limits of so many requests per second, 0 for none.
+// newRateLimiter returns a limiter for perSecond requests per second. Zero means no limit.
 func newRateLimiter(perSecond int) *rateLimiter {
 	clients, err := lru.New[netip.Addr, *rate.Limiter](maxClients)
 	if err != nil {
-		panic(err) // it wants a positive size
+		panic(err) // fails only if the size is not positive
 	}
 	return &rateLimiter{perSecond, clients}
 }
 
-// admit has the request of a client who asks too fast wait for its turn, and refuses it if that is too far away.
-// Of IPv6 the first half of an address counts: a client has all addresses of the other. Errors: errs.Busy.
+// admit delays a request that exceeds the client's rate, and returns errs.Busy if the delay would exceed maxWait. IPv6
+// clients are identified by their /64 prefix, because a client controls all addresses within it.
 func (l *rateLimiter) admit(ctx context.Context, client netip.Addr) error {
 	if l.perSecond == 0 {
 		return nil
@@ -88,16 +90,21 @@ func (l *rateLimiter) admit(ctx context.Context, client netip.Addr) error {
 		select {
 		case <-time.After(wait):
 			return nil
-		case <-ctx.Done(): // the client has gone away
+		case <-ctx.Done(): // the client disconnected
 		}
 	}
 	turn.Cancel()
-	return &errs.Error{Kind: errs.Busy, Code: "rate_limit", RetryAfter: time.Second, Message: "Too many requests came from this address; try again later."}
+	return &errs.Error{
+		Kind:       errs.Busy,
+		Code:       "rate_limit",
+		RetryAfter: time.Second,
+		Message:    "Too many requests came from this address; try again later.",
+	}
 }
 
-// findClient gives who sent a request, and whether by HTTPS. A proxy on this machine, or one that the settings name, says that
-// in X-Forwarded-For and X-Forwarded-Proto. Of several, the last one that is no such proxy is the client: the others it may have
-// made up.
+// findClient returns the client's address and whether it used HTTPS. It accepts X-Forwarded-For and X-Forwarded-Proto
+// from local and configured proxies. The client is the last address that is not a trusted proxy; earlier ones may be
+// forged.
 func (x *exchange) findClient() (client netip.Addr, secure bool) {
 	client, secure = parseAddress(x.r.RemoteAddr), x.r.TLS != nil
 	if !x.isProxy(client) {
@@ -130,12 +137,12 @@ func headerList(values []string) []string {
 
 func isHTTPS(proto string) bool { return strings.EqualFold(strings.TrimSpace(proto), "https") }
 
-// isProxy reports whether to believe what an address says of its clients. That of a unix socket is none.
+// isProxy reports whether a is a trusted proxy. The zero address stands for the peer of a Unix socket.
 func (x *exchange) isProxy(a netip.Addr) bool {
 	return transport.IsTrustedProxy(a, x.Proxies)
 }
 
-// parseAddress reads an address with or without a port; it is invalid for any other text.
+// parseAddress parses an IP address with an optional port. It returns the zero Addr if s is malformed.
 func parseAddress(s string) netip.Addr {
 	at, err := netip.ParseAddrPort(s)
 	a := at.Addr()

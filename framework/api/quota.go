@@ -53,7 +53,7 @@ type pool struct {
 	clients map[netip.Addr]usage // only clients that hold something
 }
 
-// applyCORS identifies a client in a pool.
+// share identifies a client in a pool.
 type share struct {
 	client netip.Addr
 	fair   bool // the client must leave room for others

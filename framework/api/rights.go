@@ -11,22 +11,22 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// right is what a caller must be allowed to do for an operation. Nobody has the zero value.
+// right is the permission that an operation requires. No caller has the zero value.
 type right string
 
 const (
-	anyone right = "anybody" // it needs none
-	call   right = "call"    // calls an object
-	show   right = "show"    // sees the station's own pages, which do nothing else: links from anywhere may lead there
-	read   right = "read"    // looks at objects and at the station
-	write  right = "write"   // changes the state and the files of objects
-	deploy right = "deploy"  // changes what runs: sources and whole objects; tests run with it
-	admin  right = "admin"   // changes the station
+	anyone right = "anybody" // requires no permission
+	call   right = "call"    // call an object
+	show   right = "show"    // view the station's own pages, which have no side effects and may be linked from anywhere
+	read   right = "read"    // inspect objects and the station
+	write  right = "write"   // change the state and files of objects
+	deploy right = "deploy"  // change sources, import or delete objects, and run tests
+	admin  right = "admin"   // change the station
 )
 
-// allow says why the caller may not do what needs a right; nil where it may. Nothing else
-// decides that. Operators have all rights; of others the object's script says whether they may call it. Errors: those of
-// sources.Manager.Admit; errs.Forbidden.
+// allow returns an error unless the caller has the given right. It is the only place that authorizes requests.
+// Operators have all rights; the object's script decides whether others may call it. The error is errs.Forbidden or
+// comes from sources.Manager.Admit.
 func (x *exchange) allow(need right, object id.Object) error {
 	switch need {
 	case anyone:
@@ -45,7 +45,8 @@ func (x *exchange) allow(need right, object id.Object) error {
 			return x.crossSiteError()
 		}
 		return errs.New(errs.Forbidden, "operators_only",
-			"This request came through a proxy, as %s shows, and may only call public objects; all else is for operators, who ask the station directly.", x.Proxy)
+			"This request came through a proxy, as %s shows, and may only call public objects; all else is for operators, who ask the station directly.",
+			x.Proxy)
 	}
 	return errs.New(errs.Internal, "", "An operation needs the right %q, which there is not.", need)
 }
@@ -66,31 +67,33 @@ func (x *exchange) admit(object id.Object) error {
 	return refusal
 }
 
-// crossSiteError is the error of what an operator's browser may do, but not for a page of another site.
+// crossSiteError returns the error for an operator request that a page on another site triggered.
 func (x *exchange) crossSiteError() error {
 	if x.Sender == crossSiteLink {
-		return errs.New(errs.Forbidden, "cross_origin", "A page of another site led you here, so that you may only see public objects. As operator, type the address, or follow a link of the station's console.")
+		return errs.New(errs.Forbidden, "cross_origin",
+			"A page of another site led you here, so that you may only see public objects. As operator, type the address, or follow a link of the station's console.")
 	}
 	return errs.New(errs.Forbidden, "cross_origin", "Cross-site requests may only call public objects.")
 }
 
-// checkHost refuses a request for a name that is not this machine's: a foreign DNS server
-// may have resolved it to this machine, so that a page of that name could read what the
-// station answers (DNS rebinding). Operators use localhost or a loopback address, visitors
-// also any other address, since that cannot be rebound, and the listener's Hosts. A request of
-// HTTP/1.0 may name none, as those of load balancers do, but browsers always name one.
+// checkHost rejects unknown host names to prevent DNS rebinding, in which an attacker points a name at this machine so
+// that its pages can read the station's responses. Operators must use localhost or a loopback address. Visitors may
+// also use the listener's Hosts or any IP address, which cannot be rebound. HTTP/1.0 requests may omit the host, as
+// load balancers do; browsers always send one.
 func (x *exchange) checkHost() error {
 	if x.r.Host == "" && !x.r.URL.IsAbs() && !x.r.ProtoAtLeast(1, 1) {
 		return nil
 	}
 	name, ok := hostName(x.r.Host)
-	ok = ok && (!x.r.URL.IsAbs() || x.r.URL.Host != "") // an absolute target that names no host: net/http takes the header's
+	// For an absolute target without a host, net/http falls back to the Host header.
+	ok = ok && (!x.r.URL.IsAbs() || x.r.URL.Host != "")
 	switch {
 	case !ok:
 	case isThisMachine(name) || slices.Contains(x.Hosts, strings.ToLower(name)):
 		return nil
 	default:
-		if a, err := netip.ParseAddr(name); err == nil && x.ObjectsOnly && a.Zone() == "" { // a zone means something on the client's machine only
+		// A zone is meaningful only on the client's machine.
+		if a, err := netip.ParseAddr(name); err == nil && x.ObjectsOnly && a.Zone() == "" {
 			return nil
 		}
 	}
@@ -101,7 +104,7 @@ func (x *exchange) checkHost() error {
 	return errs.New(errs.Forbidden, "unknown_host", "This station does not answer to the host name %q; %s.", clip(x.r.Host), use)
 }
 
-// hostName takes the port and the brackets off a Host header.
+// hostName returns a Host header without its port and brackets, and reports whether the header is well formed.
 func hostName(s string) (string, bool) {
 	name, port := s, ""
 	if i := strings.LastIndexByte(s, ':'); i > strings.LastIndexByte(s, ']') {

@@ -173,7 +173,7 @@ func (x *exchange) objectAddress(address string) (id.Object, id.Station, error) 
 	return object, station, err
 }
 
-// path gives the path as the client wrote it, where that matters.
+// path returns the request path, escaped if the client's encoding differs from the default one.
 func (x *exchange) path() string {
 	if x.r.URL.RawPath != "" {
 		return x.r.URL.EscapedPath()
@@ -181,8 +181,8 @@ func (x *exchange) path() string {
 	return x.r.URL.Path
 }
 
-// objectName gives what stands for {id} in /objects/{id}, or in /objects/{id}/, which many senders
-// make of it. Errors: errs.NotFound for another path.
+// objectName returns the {id} in /objects/{id}. It accepts a trailing slash, which many clients add. It returns
+// errs.NotFound for any other path.
 func (x *exchange) objectName() (string, error) {
 	path, name := x.path(), x.r.URL.Path
 	if path != "/objects/" && strings.HasSuffix(path, "/") {
@@ -274,7 +274,7 @@ func (x *exchange) run(r *route, object id.Object, station id.Station, query []m
 	return err
 }
 
-// checkKnownParams gives errs.Invalid that names the parameters that are not known.
+// checkKnownParams returns an errs.Invalid that lists the unknown parameters, if there are any.
 func checkKnownParams(query []model.Field, known []string) error {
 	if slices.Contains(known, "*") {
 		return nil
@@ -283,7 +283,7 @@ func checkKnownParams(query []model.Field, known []string) error {
 	for _, f := range query {
 		if name := strconv.Quote(clip(f.Name)); !slices.Contains(known, f.Name) && !slices.Contains(unknown, name) {
 			if unknown = append(unknown, name); len(unknown) == 8 {
-				break // the first are enough to see what is wrong
+				break // the first few show the problem
 			}
 		}
 	}
@@ -294,5 +294,6 @@ func checkKnownParams(query []model.Field, known []string) error {
 	if len(known) == 0 {
 		return errs.New(errs.Invalid, "unknown_parameter", "This path takes no parameters; %s was given.", list)
 	}
-	return errs.New(errs.Invalid, "unknown_parameter", "Not available in this version: %s; known here are %s.", list, strings.Join(known, ", "))
+	return errs.New(errs.Invalid, "unknown_parameter",
+		"Not available in this version: %s; known here are %s.", list, strings.Join(known, ", "))
 }

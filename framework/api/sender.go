@@ -10,8 +10,9 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// sender says whose page had a browser send a request. The station knows its operator by the address that he asks, so
-// that every page that he opens could ask in his name. Browsers say where a request comes from, and a page cannot change that.
+// sender classifies the page that made a browser send a request. The station identifies the operator only by the
+// address used, so any page that the operator opens could otherwise act with the operator's rights. Browsers report
+// where a request comes from, and pages cannot forge that.
 type sender string
 
 const (
@@ -20,8 +21,8 @@ const (
 	crossSite     sender = "cross-site"      // any other request from another site's page
 )
 
-// senderOf reads what the browser says, see https://www.w3.org/TR/fetch-metadata/. By plain HTTP from another machine it
-// names no more than the origin, and that of some requests alone.
+// senderOf classifies a request by its Fetch Metadata headers; see https://www.w3.org/TR/fetch-metadata/. Over plain
+// HTTP from another machine, browsers send only Origin, and only with some requests.
 func senderOf(r *http.Request) sender {
 	site := first(r, "Sec-Fetch-Site")
 	if isPrefetch(r) && site != "same-origin" {
@@ -65,13 +66,13 @@ func isOrigin(origin, host string) bool {
 	return err == nil && strings.EqualFold(u.Host, host)
 }
 
-// isPrefetch reports whether a browser asks for a page that nobody has opened yet. Whatever page wants that, the request looks as if
-// somebody had typed the address.
+// isPrefetch reports whether a browser is prefetching a page. Such a request looks like a typed address, whichever page
+// triggered it.
 func isPrefetch(r *http.Request) bool {
 	return strings.Contains(first(r, "Sec-Purpose"), "prefetch") || strings.Contains(first(r, "Purpose"), "prefetch")
 }
 
-// first gives the first value of a header, whose name is in canonical form.
+// first returns the first value of a header. The name must be in canonical form.
 func first(r *http.Request, name string) string {
 	if values := r.Header[name]; len(values) > 0 {
 		return values[0]
@@ -79,11 +80,10 @@ func first(r *http.Request, name string) string {
 	return ""
 }
 
-// operator is who connects to the station itself: there are no accounts.
+// operator is the caller of direct requests to the station. There are no accounts.
 var operator = id.Caller{Roles: []string{id.RoleOperator}}
 
-// findCaller says who sent a request. What came through a proxy may be anybody's, and so may what another site had the
-// browser send.
+// findCaller identifies the caller. Requests from visitors and from other sites are anonymous.
 func (x *exchange) findCaller() id.Caller {
 	if x.isVisitors() || x.Sender != sameOrigin {
 		return id.Caller{}
@@ -91,13 +91,13 @@ func (x *exchange) findCaller() id.Caller {
 	return operator
 }
 
-// isThisMachine reports whether a name means this machine wherever it is looked up.
+// isThisMachine reports whether name is localhost or a loopback address.
 func isThisMachine(name string) bool {
 	a, err := netip.ParseAddr(name)
 	return strings.EqualFold(name, "localhost") || err == nil && a.Unmap().IsLoopback() && a.Zone() == ""
 }
 
-// portOf gives the port in a Host header; empty without one.
+// portOf returns the port in a Host header, or "" if it has none.
 func portOf(host string) string {
 	if i := strings.LastIndexByte(host, ':'); i > strings.LastIndexByte(host, ']') {
 		return host[i+1:]
@@ -105,10 +105,10 @@ func portOf(host string) string {
 	return ""
 }
 
-// frames are the places in another page in which a browser shows a page.
+// frames lists the Sec-Fetch-Dest values of a page that is embedded in another page.
 var frames = []string{"iframe", "frame", "embed", "object", "fencedframe"}
 
-// inFrame reports whether a page of another site shows the answer within itself.
+// inFrame reports whether a page on another site embeds the response.
 func (x *exchange) inFrame() bool {
 	return x.Sender == crossSite && slices.Contains(frames, x.r.Header.Get("Sec-Fetch-Dest"))
 }

@@ -30,7 +30,7 @@ func toPlugin(p *pluginhost.Status) apitypes.Plugin {
 	}
 }
 
-// metrics answers /metrics, in the text format of Prometheus.
+// metrics serves GET /metrics in the Prometheus text format.
 func (x *exchange) metrics(ctx context.Context, _ id.Object, _ args) error {
 	text, err := x.Views.Metrics(ctx)
 	if err == nil {
@@ -39,7 +39,7 @@ func (x *exchange) metrics(ctx context.Context, _ id.Object, _ args) error {
 	return err
 }
 
-// ready answers as health does, but with 503 where something is missing.
+// ready serves GET /health/ready. It is like health, but responds with 503 if the station is not ready.
 func (x *exchange) ready(ctx context.Context, object id.Object, p args) (*apitypes.Health, error) {
 	if err := x.checks().Ready(); err != nil {
 		return nil, err
@@ -47,7 +47,7 @@ func (x *exchange) ready(ctx context.Context, object id.Object, p args) (*apityp
 	return x.health(ctx, object, p)
 }
 
-// health answers with 200 as long as the kernel answers, whatever is missing.
+// health serves GET /health. It responds with 200 even if checks fail.
 func (x *exchange) health(context.Context, id.Object, args) (*apitypes.Health, error) {
 	h := x.checks()
 	checks := convertAll(h.Checks, func(c *health.Check) apitypes.HealthCheck {
@@ -56,7 +56,7 @@ func (x *exchange) health(context.Context, id.Object, args) (*apitypes.Health, e
 	return &apitypes.Health{StationID: x.station, Ready: h.Ready() == nil, Checks: checks}, nil
 }
 
-// summary answers /health/summary, for the whole cluster.
+// summary serves GET /health/summary, which covers the whole cluster.
 func (x *exchange) summary(ctx context.Context, _ id.Object, _ args) (*apitypes.HealthSummaryResponse, error) {
 	s := x.Views.Summary(ctx)
 	summary := apitypes.HealthSummary{
@@ -80,8 +80,8 @@ func toProblem(p *health.Reason) apitypes.Problem {
 	}
 }
 
-// checks says how the station is. Load balancers learn which check fails; the reason may quote
-// logs and paths, and is for operators.
+// checks returns the station's health checks. Any client can see which check fails, but only operators see the reason,
+// which may quote logs and paths.
 func (x *exchange) checks() health.Health {
 	h := x.Views.Health()
 	for i := range h.Checks {

@@ -10,7 +10,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// statsPage is how many objects are listed, unless a client asks for another number.
+// statsPage is the default number of objects in /api/stats.
 const statsPage = 100
 
 // stats serves GET /api/stats.

@@ -24,7 +24,7 @@ func (a *shared) listFiles(ctx context.Context, q storage.FilesQuery) (list []st
 		return nil, false, err
 	}
 	for limit := cmp.Or(q.Limit, math.MaxInt-1); ; q.After = list[len(list)-1].Name {
-		q.Limit = min(storage.MaxPage, limit+1-len(list)) // one more tells whether there is more
+		q.Limit = min(storage.MaxPage, limit+1-len(list)) // the extra file shows whether more follow
 		page, err := a.Store.Files(ctx, q)
 		if err != nil {
 			return nil, false, err
@@ -146,7 +146,7 @@ func (a *shared) stageFolder(ctx context.Context, f model.FolderChange, next nex
 	limits, size, names := &a.Kernel.Limits, int64(0), map[string]bool{}
 	for {
 		name, r, err := next()
-		if err == io.EOF { //nolint:errorlint // one that is wrapped is no end
+		if err == io.EOF { //nolint:errorlint // only an unwrapped io.EOF marks the end
 			return files, nil
 		}
 		if err != nil {

@@ -12,15 +12,15 @@ import (
 )
 
 const (
-	maxStreams  = 256         // at once
-	streamPause = time.Second // before the kernel is asked again after it could not answer; what EventSource waits before it connects again
+	maxStreams  = 256         // concurrent streams
+	streamPause = time.Second // delay before retrying a failed read; also the reconnection delay of EventSource
 )
 
-// passing are the errors after which the kernel answers again.
+// passing lists the transient error kinds, which do not end a stream.
 var passing = []errs.Kind{errs.Unavailable, errs.Busy, errs.Timeout, errs.Unknown}
 
-// stream answers with events until the client or the station goes, or they end. Read waits for the next ones, and gives
-// what sends them.
+// stream sends Server-Sent Events until the client disconnects, the station stops or a permanent error occurs. read
+// waits for the next events and returns a function that sends them.
 func (x *exchange) stream(ctx context.Context, read func(context.Context) (send func() error, err error)) error {
 	defer x.streams.Add(-1)
 	if x.streams.Add(1) > maxStreams {
@@ -33,7 +33,7 @@ func (x *exchange) stream(ctx context.Context, read func(context.Context) (send 
 	header := x.w.Header()
 	header["Content-Type"] = []string{"text/event-stream"}
 	header["Cache-Control"] = []string{"no-store"}
-	header["X-Accel-Buffering"] = []string{"no"} // for a proxy that would collect events
+	header["X-Accel-Buffering"] = []string{"no"} // disables buffering in proxies
 	x.headerSent = true
 	x.w.WriteHeader(http.StatusOK)
 	if x.r.Method == http.MethodHead {
@@ -77,5 +77,5 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-// event writes an event or a part of one. Whether the client is gone shows when it is flushed.
+// event writes all or part of an event. A disconnect is detected by the next flush.
 func (x *exchange) event(format string, args ...any) { _, _ = fmt.Fprintf(x.w, format, args...) }

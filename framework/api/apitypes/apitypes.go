@@ -39,16 +39,16 @@ func (*StatusOK) UnmarshalText([]byte) error { return nil }
 // Error is the body of a failed request, and the data of the event that ends a stream.
 type Error struct {
 	Status    string `json:"status"`             // always "error"
-	Message   string `json:"error"`              // for people
-	Code      string `json:"code"`               // for programs
+	Message   string `json:"error"`              // human-readable
+	Code      string `json:"code"`               // machine-readable
 	Line      int    `json:"line,omitzero"`      // line of the script that failed
-	Traceback string `json:"traceback,omitzero"` // of the script that failed
+	Traceback string `json:"traceback,omitzero"` // stack trace of the failed script
 }
 
 // Confirmation begins the response to a request that changes something.
 type Confirmation struct {
 	OK
-	Message string `json:"message"` // describes the change, for people
+	Message string `json:"message"` // human-readable description of the change
 }
 
 // Time is encoded as RFC 3339 in UTC with six fractional digits, so that timestamps sort as strings. The zero Time is encoded as "".

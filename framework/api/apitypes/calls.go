@@ -19,7 +19,7 @@ type Call struct {
 	Query          string    `json:"query,omitzero"`
 	Omitted        bool      `json:"omitted,omitzero"` // the list had no room for the query, headers and body; request this call alone
 	Status         int       `json:"status"`           // HTTP status
-	Code           string    `json:"code,omitzero"`    // of the error
+	Code           string    `json:"code,omitzero"`    // the error code
 	Error          string    `json:"error,omitzero"`
 	DurationMS     float64   `json:"duration_ms"`
 	SourceVersion  uint64    `json:"source_version,omitzero"` // missing if no script ran
@@ -82,7 +82,7 @@ type CallRequest struct {
 type CallResult struct {
 	OK
 	ObjectID  id.Object      `json:"object_id"`
-	RequestID string         `json:"request_id"` // of the new call
+	RequestID string         `json:"request_id"` // the ID of the new call
 	Response  ObjectResponse `json:"response"`
 }
 
@@ -108,7 +108,7 @@ type Reply struct {
 type DryRunResult struct {
 	OK
 	ObjectID       id.Object        `json:"object_id"`
-	Version        uint64           `json:"version,omitzero"` // of the script; a draft has the number that it would get
+	Version        uint64           `json:"version,omitzero"` // the script's version; a draft has the number that it would get
 	DurationMS     float64          `json:"duration_ms"`
 	PendingRequest *OutgoingRequest `json:"pending_request,omitzero"` // the run stopped at this http.fetch, which had no reply
 	Response       *ObjectResponse  `json:"response,omitzero"`

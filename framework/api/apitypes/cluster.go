@@ -22,8 +22,8 @@ type ClusterInfo struct {
 // StationList holds the stations of the cluster, sorted by ID.
 type StationList struct {
 	OK
-	StationID   id.Station `json:"station_id"` // of the responding station
-	IsLeader    bool       `json:"is_master"`  // of the responding station
+	StationID   id.Station `json:"station_id"` // the responding station
+	IsLeader    bool       `json:"is_master"`  // the responding station is the leader
 	Stations    []Station  `json:"stations"`
 	Count       int        `json:"count"`
 	ActiveCount int        `json:"active_count"`
@@ -35,13 +35,13 @@ type Station struct {
 	Endpoint
 	LastHeartbeat  Time           `json:"last_heartbeat"`
 	IsActive       bool           `json:"is_active"` // the station is reachable
-	Version        string         `json:"version"`   // of its binary
+	Version        string         `json:"version"`   // the version of its binary
 	Metrics        StationMetrics `json:"metrics"`
 	ClusterAddress string         `json:"cluster_address"` // HOST:PORT for the other stations; empty if standalone
 	IsLeader       bool           `json:"is_master"`
 	IsVoter        bool           `json:"is_voter"`
 	Homes          int            `json:"homes"`       // objects whose home it is
-	TakingOver     int            `json:"taking_over"` // of these, objects that are still moving to it
+	TakingOver     int            `json:"taking_over"` // how many of those objects are still moving to it
 	IsDrained      bool           `json:"is_drained"`
 	IsSyncing      bool           `json:"is_syncing"`  // it is still catching up after its start
 	LagSeconds     float64        `json:"lag_seconds"` // age of the oldest change that it has not replicated

@@ -106,15 +106,15 @@ type FileInfo struct {
 	Size int64  `json:"size"`
 	Type string `json:"type"` // media type; empty if unknown
 	Hash string `json:"hash"`
-	Time Time   `json:"time"` // of the last change
+	Time Time   `json:"time"` // time of the last change
 }
 
 // FileGroup summarizes the files whose names share a prefix.
 type FileGroup struct {
 	Prefix string `json:"prefix"` // ends with the delimiter
 	Count  int    `json:"count"`
-	Size   int64  `json:"size"` // of all its files
-	Time   Time   `json:"time"` // of its newest file
+	Size   int64  `json:"size"` // total size of its files
+	Time   Time   `json:"time"` // time of its newest file
 }
 
 // FileStored confirms the upload of a file.

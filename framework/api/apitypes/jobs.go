@@ -37,9 +37,9 @@ type Job struct {
 	Name     string `json:"name"`
 	State    string `json:"state"`            // failed, running or waiting
 	Action   string `json:"action"`           // the function that the job calls, or a description of what it sends
-	Due      Time   `json:"due"`              // of a failed job: when it failed permanently
-	Failures int    `json:"failures"`         // failed attempts; of a schedule: consecutive failed runs
-	Error    string `json:"error,omitzero"`   // of the last attempt
+	Due      Time   `json:"due"`              // for a failed job, when it failed permanently
+	Failures int    `json:"failures"`         // failed attempts; for a schedule, consecutive failed runs
+	Error    string `json:"error,omitzero"`   // the error of the last attempt
 	Payload  Value  `json:"payload,omitzero"` // only if it has at most 1 KiB
 }
 
@@ -53,13 +53,13 @@ type JobRun struct {
 	StartedAt  Time    `json:"started_at"`
 	DurationMS float64 `json:"duration_ms"`
 	Error      string  `json:"error,omitzero"`
-	RequestID  string  `json:"request_id"` // of the run's log entries
+	RequestID  string  `json:"request_id"` // identifies the run's log entries
 }
 
 // JobRequest asks to manage the jobs of an object.
 type JobRequest struct {
 	Action string `json:"action"`        // run, retry, cancel or resume
-	Name   string `json:"name,omitzero"` // of the job; without it, retry and cancel apply to all failed jobs
+	Name   string `json:"name,omitzero"` // the job's name; without it, retry and cancel apply to all failed jobs
 }
 
 // JobResult is the result of a JobRequest.

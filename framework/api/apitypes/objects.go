@@ -97,7 +97,7 @@ func (m *Metadata) UnmarshalJSON(data []byte) (err error) {
 type SourceError struct {
 	Kind           string `json:"kind"`          // refused, conflict, pending or behind
 	Timestamp      Time   `json:"timestamp"`     // when the error began
-	Hash           string `json:"hash,omitzero"` // of the file's contents
+	Hash           string `json:"hash,omitzero"` // hash of the file's contents
 	File           string `json:"file,omitzero"` // the script or one of its modules, relative to the scripts folder
 	Line           int    `json:"line,omitzero"`
 	Message        string `json:"message"`
@@ -228,7 +228,7 @@ type TestResult struct {
 	DurationMS float64    `json:"duration_ms"`
 	Error      string     `json:"error,omitzero"`  // why the test failed
 	Reason     string     `json:"reason,omitzero"` // why the test was skipped
-	Code       string     `json:"code,omitzero"`   // of the error
+	Code       string     `json:"code,omitzero"`   // the error code
 	Line       int        `json:"line,omitzero"`
 	Traceback  string     `json:"traceback,omitzero"`
 	Log        []LogEntry `json:"log"`                  // oldest first

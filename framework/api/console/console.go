@@ -1,5 +1,5 @@
-// Package console has the files of the page at /console/: a program in the operator's browser, which asks the HTTP API for all that it
-// shows. They are served as they were written, and nothing has to be built. Read DESIGN.md first.
+// Package console embeds the files of the web console at /console/, a single-page application that gets all its data
+// from the HTTP API. The files are served as written, without a build step. See DESIGN.md.
 package console
 
 import (
@@ -15,11 +15,11 @@ import (
 	"sync"
 )
 
-// Page is the name of the document. It finds out by its address what to show.
+// Page is the name of the console's only HTML document. It selects the view from its URL.
 const Page = "index.html"
 
-// Headers belong to all of these files. The page runs no script and loads no style but its own, asks no other host, and is in no frame.
-// Where another page has opened it in a tab, that page loses sight of it.
+// Headers are sent with every console file. They restrict the page to scripts, styles and connections from its own
+// origin, forbid framing, and detach it from any page that opened it.
 var Headers = map[string]string{
 	"Content-Security-Policy": "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' blob:; connect-src 'self'; " +
 		"base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'; trusted-types 'none'",
@@ -31,7 +31,7 @@ var Headers = map[string]string{
 //go:embed index.html icon.svg starter.lua app css lib
 var embedded embed.FS
 
-// Starter is the script that a new object begins with, with OBJECT for its id.
+// Starter is the template for a new object's script. OBJECT is the placeholder for the object's ID.
 //
 //go:embed starter.lua
 var Starter string
@@ -39,12 +39,12 @@ var Starter string
 // File is one of the console's files.
 type File struct {
 	Type   string // for Content-Type
-	ETag   string // of Text and of Packed
+	ETag   string // a weak tag that covers both Text and Packed
 	Text   []byte
-	Packed []byte // by gzip
+	Packed []byte // Text, compressed with gzip
 }
 
-// types are those of the files, whatever the machine's own table says.
+// types maps file extensions to media types, independently of the system's MIME table.
 var types = map[string]string{
 	".html": "text/html; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".css": "text/css; charset=utf-8",
 	".svg": "image/svg+xml", ".txt": "text/plain; charset=utf-8", ".lua": "text/plain; charset=utf-8",
@@ -55,8 +55,8 @@ var (
 	opened = map[string]*File{}
 )
 
-// Open gives a file by its path, such as "app/main.js". Who works on the console sets STATION_CONSOLE to its folder: then each request reads
-// the file anew. Errors: that of fs.ReadFile.
+// Open returns the file with the given path, such as "app/main.js", or an error from fs.ReadFile. For development, set
+// STATION_CONSOLE to the console's source folder; Open then reads the file from there on every call.
 func Open(name string) (*File, error) {
 	if folder := os.Getenv("STATION_CONSOLE"); folder != "" {
 		return read(os.DirFS(folder), name)
