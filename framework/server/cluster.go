@@ -25,7 +25,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/folder"
 )
 
-// clusterFolder is where a station keeps what belongs to its cluster. It is there exactly on members.
+// clusterFolder returns the folder for a station's cluster data. It exists only on cluster members.
 func clusterFolder(data string) string { return filepath.Join(data, "cluster") }
 
 // loadIdentity returns the identity of the station in its cluster, or nil if it is standalone. A station that is
@@ -53,8 +53,8 @@ func loadIdentity(ctx context.Context, c *Config) (*cluster.Identity, error) {
 	return me, nil
 }
 
-// archiveOldData moves what a station had stored before it joined a cluster into a folder of its
-// own: the cluster has other objects, perhaps of the same names.
+// archiveOldData moves the data that a station stored before it joined a cluster into a separate folder, because the
+// cluster may have different objects with the same IDs.
 func archiveOldData(c *Config) error {
 	entries, err := os.ReadDir(c.Data)
 	if err != nil {
@@ -66,7 +66,7 @@ func archiveOldData(c *Config) error {
 		if e.Name() == "cluster" || strings.HasPrefix(e.Name(), "before-cluster-") {
 			continue
 		}
-		if in, err := os.ReadDir(filepath.Join(c.Data, e.Name())); err == nil && len(in) == 0 { // nothing was stored there
+		if in, err := os.ReadDir(filepath.Join(c.Data, e.Name())); err == nil && len(in) == 0 { // skip empty folders
 			continue
 		}
 		if err := os.Mkdir(to, 0o700); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -75,7 +75,7 @@ func archiveOldData(c *Config) error {
 		if err := os.Rename(filepath.Join(c.Data, e.Name()), filepath.Join(to, e.Name())); err != nil {
 			return err
 		}
-		if e.Name() == "scripts" { // the bundled objects of a station without another folder for scripts: those of the cluster come there
+		if e.Name() == "scripts" { // recreate the fallback scripts folder, which receives the cluster's scripts
 			if err := os.Mkdir(filepath.Join(c.Data, e.Name()), 0o755); err != nil {
 				return err
 			}
@@ -92,7 +92,7 @@ func archiveOldData(c *Config) error {
 	return nil
 }
 
-// httpURL is where the station answers operators over HTTP; empty if only this machine can ask it.
+// httpURL returns the URL of the operator's HTTP listener, or "" if there is none on TCP.
 func httpURL(ctx context.Context, transports []config.Plugin, at []net.Addr) string {
 	for i, t := range transports {
 		if tcp, ok := at[i].(*net.TCPAddr); ok && t.Name == "http" && !t.Serving.ObjectsOnly {

@@ -8,28 +8,28 @@ import (
 	"time"
 )
 
-// tick is the time between two looks at how much of the processors the process uses.
+// tick is the interval between two samples of the process's CPU usage.
 const tick = 200 * time.Millisecond
 
-// procTuner has the kernel run Go code on half of its processors while that suffices: short calls cost a
-// fifth less processor time then.
+// procTuner halves GOMAXPROCS while the load allows it, which reduces the CPU time of short calls by a fifth.
 type procTuner struct {
-	long chan struct{} // of 1: a script runs for long
+	long chan struct{} // signals a long-running script; buffered, with capacity 1
 }
 
-// newProcTuner gives one that does nothing until Run.
+// newProcTuner returns a procTuner, which has no effect until Run is called.
 func newProcTuner() *procTuner { return &procTuner{long: make(chan struct{}, 1)} }
 
-// Needed is called, again and again, by a script that runs for long or has a hash computed. Go looks at the network when a
-// processor has nothing else to do, so beside the script there must be another one.
+// Needed restores the full GOMAXPROCS. It is called repeatedly while a script runs for a long time or computes a hash.
+// The Go runtime polls the network on idle CPUs, so one must be available beside the script's.
 func (p *procTuner) Needed() {
 	select {
 	case p.long <- struct{}{}:
-	default: // it was told
+	default: // a signal is already pending
 	}
 }
 
-// Run goes on until ctx ends. GOMAXPROCS in the environment is left as it is.
+// Run adjusts GOMAXPROCS until ctx is canceled. It returns at once if the GOMAXPROCS environment variable is set or
+// there is only one CPU.
 func (p *procTuner) Run(ctx context.Context) {
 	if _, set := os.LookupEnv("GOMAXPROCS"); set || runtime.GOMAXPROCS(0) < 2 {
 		return
@@ -55,12 +55,12 @@ func (p *procTuner) Run(ctx context.Context) {
 			runtime.GOMAXPROCS(all / 2)
 		} else {
 			runtime.SetDefaultGOMAXPROCS()
-			all = runtime.GOMAXPROCS(0) // it follows what the system allows
+			all = runtime.GOMAXPROCS(0) // the system's CPU limit may have changed
 		}
 	}
 }
 
-// cpuTime is the processor time that the process has used.
+// cpuTime returns the CPU time that the process has used.
 func cpuTime() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {

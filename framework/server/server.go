@@ -24,7 +24,7 @@ import (
 // Config configures a station. All fields except Cluster, Settings, Alerts, Ready and Syncing are required.
 type Config struct {
 	Station    id.Station
-	Version    string // of the binary
+	Version    string // the binary's version
 	Data       string // folder; created if it does not exist
 	Scripts    string // folder; must exist
 	Storage    config.Plugin
@@ -46,7 +46,7 @@ type Config struct {
 	// run sets these for Open.
 	node    *cluster.Node           // nil on a standalone station
 	founder bool                    // this is the first start of the station that founded the cluster
-	url     string                  // of the operator API; empty if other machines cannot reach it
+	url     string                  // the operator API's URL; empty if other machines cannot reach it
 	stop    context.CancelCauseFunc // ends the current run
 }
 
@@ -60,7 +60,7 @@ func Run(ctx context.Context, c Config) error {
 		return fmt.Errorf("data folder: %w", err)
 	}
 	c.Data = data
-	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log) // a wrong folder is told before the station listens
+	scripts, err := scriptdir.OpenFolder(c.Scripts, c.Log) // report a bad folder before listening
 	if err == nil {
 		err = scripts.Close()
 	}
@@ -71,7 +71,7 @@ func Run(ctx context.Context, c Config) error {
 	if err != nil {
 		return err
 	}
-	defer closeSockets(sockets) //nolint:errcheck // closed already after an orderly end
+	defer closeSockets(sockets) //nolint:errcheck // already closed after a clean shutdown
 	plugins, err := pluginhost.New(c.Log)
 	if err != nil {
 		return err
@@ -83,7 +83,7 @@ func Run(ctx context.Context, c Config) error {
 			c.Log.Info("the station starts anew, as a member of its cluster")
 		}
 	}
-	if err != nil && ctx.Err() != nil { // told to stop while it was starting
+	if err != nil && ctx.Err() != nil { // canceled during startup
 		c.Log.Info("station was stopped before it was ready", "cause", err)
 		return nil
 	}
@@ -97,7 +97,7 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 	if err != nil {
 		return false, err
 	}
-	defer scripts.Close() //nolint:errcheck // it was only read
+	defer scripts.Close() //nolint:errcheck // read-only
 	me, err := loadIdentity(ctx, &c)
 	if err != nil {
 		return false, err
@@ -123,7 +123,7 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 	ctx, c.stop = context.WithCancelCause(ctx)
 	defer c.stop(nil)
 	defer func() {
-		if err != nil && context.Cause(ctx) == errRestart { //nolint:errorlint // the value itself
+		if err != nil && context.Cause(ctx) == errRestart { //nolint:errorlint // the cause is never wrapped
 			restart, err = true, nil // the restart interrupted the start
 		}
 	}()
@@ -137,7 +137,7 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 	handlerFor := api.New(ctx, c.Log, c.Station, s.Parts)
 	if me != nil {
 		s.servePeers(ctx, handlerFor(api.Serving{Stations: true}, nil))
-		defer func() { // once the transports have stopped, and while objects still answer other stations
+		defer func() { // runs after the transports stop, while objects still serve other stations
 			s.flush()
 			stopNode()
 		}()
@@ -156,14 +156,14 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 	}
 	s.tuner.Run(ctx)
 	<-ctx.Done()
-	if context.Cause(ctx) == errRestart { //nolint:errorlint // the value itself
+	if context.Cause(ctx) == errRestart { //nolint:errorlint // the cause is never wrapped
 		return true, nil
 	}
 	if me != nil && c.node.Err() != nil {
 		return false, c.node.Err()
 	}
 	c.Log.Info("station is stopping")
-	// From here on only the transports have the sockets: once they stop listening,
-	// clients are refused instead of waiting for nobody.
+	// Leave the sockets to the transports, so that clients are refused instead of left waiting once the transports stop
+	// listening.
 	return false, closeSockets(sockets)
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// openSockets opens the socket of each transport, or none. It is nil for a transport that does not listen.
+// openSockets opens a socket for each transport. The entry is nil for a transport that does not listen. On error it
+// leaves no socket open.
 func openSockets(ctx context.Context, transports []config.Plugin) ([]*listen.Socket, error) {
 	sockets := make([]*listen.Socket, len(transports))
 	for i, t := range transports {
@@ -50,11 +51,19 @@ func addresses(sockets []*listen.Socket) []net.Addr {
 	return out
 }
 
-// transports are those that run.
+// transports holds the supervisors of the running transports.
 type transports []*pluginhost.Supervisor
 
-// start runs a transport on its socket. Each has a supervisor of its own: one that fails leaves the others alone.
-func (r *transports) start(ctx context.Context, plugins *pluginhost.Host, t config.Plugin, socket *listen.Socket, store *pluginhost.Storage, station id.Station, api http.Handler) error {
+// start runs a transport on its socket. Each transport has its own supervisor, so a failure does not affect the others.
+func (r *transports) start(
+	ctx context.Context,
+	plugins *pluginhost.Host,
+	t config.Plugin,
+	socket *listen.Socket,
+	store *pluginhost.Storage,
+	station id.Station,
+	api http.Handler,
+) error {
 	spec := pluginhost.Spec{Kind: plugin.Transport, Name: t.Name, Command: t.Command}
 	if socket != nil {
 		spec.Listener = socket.File
@@ -80,7 +89,7 @@ func (r *transports) start(ctx context.Context, plugins *pluginhost.Host, t conf
 	return err
 }
 
-// stop ends all at once, each in order: they have the same time for their last calls.
+// stop shuts down all transports gracefully and concurrently, so that each has the same time to finish its calls.
 func (r *transports) stop() {
 	var all sync.WaitGroup
 	for _, s := range *r {

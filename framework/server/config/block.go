@@ -12,15 +12,15 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// block is a part of the file whose settings a schema declares: the station's own, or a plugin's.
+// block is a part of the file whose settings are declared by a schema: the top level or a plugin's block.
 type block struct {
 	*loader
-	title string // as messages and Settings name it; empty for the station's own
+	title string // the name in messages and in Config.Settings; empty for the top level
 	body  *hclsyntax.Body
 	given map[string]Setting
 }
 
-// take reads the settings of a schema from wherever they come, and notes what is wrong.
+// take resolves each setting in schema from its default, the file and the overrides, and records any problems.
 func (b *block) take(schema plugin.Schema, t target) {
 	for _, o := range schema {
 		s := Setting{Block: b.title, Name: o.Name, Type: o.Type, Value: o.Default, From: Default}
@@ -41,41 +41,44 @@ func (b *block) take(schema plugin.Schema, t target) {
 	}
 }
 
-// unknown notes the attributes that are no settings. what names their place, and more what else there is.
+// unknown records a problem for each attribute that is not a setting. what is a format that describes the attribute,
+// and more is appended to the list of known names.
 func (b *block) unknown(known []string, what, more string) {
 	for _, a := range b.body.Attributes {
 		if _, ok := b.given[a.Name]; !ok {
-			b.wrong(a.NameRange, "There is no %s.%s There are %s%s.", fmt.Sprintf(what, cut(a.Name)), meant(a.Name, known), listed(known), more)
+			b.wrong(a.NameRange,
+				"There is no %s.%s There are %s%s.", fmt.Sprintf(what, cut(a.Name)), meant(a.Name, known), listed(known), more)
 		}
 	}
 }
 
-// text gives the value of a setting.
+// text returns the value of a setting.
 func (b *block) text(name string) string { return b.given[name].Value }
 
-// list gives the value of a setting that is a list.
+// list returns the value of a list setting.
 func (b *block) list(name string) []string {
 	var list []string
 	if err := json.Unmarshal([]byte(b.text(name)), &list); err != nil {
-		panic(err) // plugin.Option.Check has read it
+		panic(err) // plugin.Option.Check has validated it
 	}
 	return list
 }
 
-// names gives the names of variables that a setting lists.
+// names returns the value of a setting that lists environment variable names.
 func (b *block) names(setting string) []string {
 	list := b.list(setting)
 	for _, name := range list {
-		if name == "" || strings.ContainsAny(name, "=\x00") { // what follows may be a secret, and is not shown
-			b.fault(b.given[setting], "This lists names of environment variables alone, such as MAIL_KEY: their values are read from the environment.")
+		if name == "" || strings.ContainsAny(name, "=\x00") { // do not quote it: a secret may follow the "="
+			b.fault(b.given[setting],
+				"This lists names of environment variables alone, such as MAIL_KEY: their values are read from the environment.")
 			break
 		}
 	}
 	return list
 }
 
-// path gives the path that a setting names. Those of the file, and its defaults, are
-// below its folder, so that a default may be written down and means the same.
+// path returns the value of a path setting. Paths in the file are relative to the file's folder. So are defaults, so
+// that writing a default into the file does not change its meaning.
 func (b *block) path(name string) string {
 	s := b.given[name]
 	if s.From == Default || s.From == File {
@@ -87,7 +90,7 @@ func (b *block) path(name string) string {
 	return s.Value
 }
 
-// folder is the one of the file; it is empty for the working directory.
+// folder returns the file's folder, or "" if that is the working directory.
 func (l *loader) folder() string {
 	if dir := filepath.Dir(l.src.File); dir != "." {
 		return dir

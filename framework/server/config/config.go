@@ -1,10 +1,9 @@
-// Package config decides what a station is started with: what the file says, over
-// it the variables, over those the flags, and below all the defaults. It knows where
-// each value came from, and says of everything that is wrong where it stands and what
-// was meant.
+// Package config loads a station's configuration. Flags override environment variables, which override the file, which
+// overrides the defaults. The package records where each value came from, and reports every problem with its position
+// and, if possible, a suggestion.
 //
-// settings.go declares all settings. file.go reads the file, block.go the settings of a
-// block, station.go and plugin.go what they mean.
+// settings.go declares all settings. file.go parses the file, block.go resolves the settings of a block, and station.go
+// and plugin.go interpret them.
 package config
 
 import (
@@ -20,34 +19,35 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// FileName is that of the file which is read where none is named.
+// FileName is the name of the default configuration file.
 const FileName = "station.hcl"
 
-// Sources are where settings come from.
+// Sources holds the inputs of Load.
 type Sources struct {
 	File    string              // path of the file; empty for none
-	Over    map[string]Override // by their settings, which Overrides lists
+	Over    map[string]Override // by setting name; see Overrides
 	Bundled map[plugin.Kind]map[string]Bundled
-	Ask     func(context.Context, pluginhost.Spec) (plugin.Info, error) // who a plugin of others is, by starting it; nil to read only what stands outside of blocks
+	// Ask starts an external plugin to get its description. If it is nil, Load reads only the top-level settings.
+	Ask func(context.Context, pluginhost.Spec) (plugin.Info, error)
 }
 
-// Bundled is a plugin inside the station's program.
+// Bundled is a plugin that is built into the station binary.
 type Bundled struct {
 	Command pluginhost.Command
 	Info    plugin.Info
 }
 
-// Override is a value from a variable or a flag.
+// Override is a value from an environment variable or a flag.
 type Override struct {
-	Value string // as text, as plugin.Option.Check takes it
+	Value string // in the text form that plugin.Option.Check accepts
 	From  Source // Variable or Flag
 	At    string // its name: "STATION_DATA", "--data"
 }
 
-// Source is a kind of place that values come from.
+// Source identifies where a value came from.
 type Source string
 
-// The sources, in rising order.
+// The sources, in order of increasing precedence.
 const (
 	Default  Source = "default"
 	File     Source = "file"
@@ -55,45 +55,45 @@ const (
 	Flag     Source = "flag"
 )
 
-// Config is what a station is started with.
+// Config is the resolved configuration of a station.
 type Config struct {
 	Station      id.Station
 	Data         string // folder
 	Scripts      string // folder
-	ScriptsNamed bool   // somebody named it: that it is missing is an error
+	ScriptsNamed bool   // Scripts was set explicitly, so a missing folder is an error
 	Env          []string
 	Secrets      []string
 	Outgoing     outgoing.Settings // without its Secrets
-	Alerts       []string          // mail addresses and URLs that hear when something turns bad
-	NoJobs       bool              // objects do not act by themselves
-	Cluster      cluster.Settings  // empty where nothing is said of it
+	Alerts       []string          // email addresses and URLs to notify of critical problems
+	NoJobs       bool              // disables jobs, outgoing requests and emails
+	Cluster      cluster.Settings  // zero if no cluster setting is given
 	Storage      Plugin
 	Transports   []Plugin  // at least one
-	Settings     []Setting // in the order of a file, for people: without secrets
+	Settings     []Setting // for display, in file order and with secrets masked
 }
 
 // Plugin is one plugin that the station runs.
 type Plugin struct {
 	Name    string
 	Command pluginhost.Command
-	Options map[string]string // by name, each as the plugin's schema takes it; those that were given
-	Listen  listen.Address    // of a transport; zero where it has none
-	Serving listen.Serving    // of a transport
+	Options map[string]string // the options that were set, by name, in the text form of the plugin's schema
+	Listen  listen.Address    // transports only; zero if the transport does not listen
+	Serving listen.Serving    // transports only
 }
 
 // Setting is one effective value.
 type Setting struct {
-	Block string      // such as `storage "tsv"`; empty for the station's own
+	Block string      // such as `storage "tsv"`; empty for the top level
 	Name  string      // within its block
-	Type  plugin.Type // of Value
-	Value string      // as text, as plugin.Option.Check takes it
+	Type  plugin.Type // the type of Value
+	Value string      // in the text form that plugin.Option.Check accepts
 	From  Source
 	At    string // "station.hcl:3", "STATION_DATA" or "--data"; empty for a default
 
-	value hcl.Range // in the file
+	value hcl.Range // position of the value in the file
 }
 
-// Origin says in words where a value came from.
+// Origin describes where the value came from.
 func (s Setting) Origin() string {
 	if s.From == Default {
 		return string(Default)
@@ -101,8 +101,8 @@ func (s Setting) Origin() string {
 	return s.At
 }
 
-// Load reads all sources. Its error is an Error with all that is wrong, or the one
-// that a canceled ctx gives.
+// Load resolves the configuration from src. It returns an Error that lists all problems, or the context's cause if ctx
+// is canceled.
 func Load(ctx context.Context, src Sources) (*Config, error) {
 	l := &loader{src: src}
 	body := l.read()
@@ -121,10 +121,10 @@ func Load(ctx context.Context, src Sources) (*Config, error) {
 	return &l.out, nil
 }
 
-// loader is one Load.
+// loader holds the state of one call to Load.
 type loader struct {
 	src      Sources
-	http     bool // a transport "http" that serves all has been read
+	http     bool // an "http" transport for the operator has been read
 	problems Error
 	out      Config
 }

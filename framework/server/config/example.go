@@ -9,12 +9,12 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// width is that of the comments in an example.
+// width is the line width of the comments in an example file.
 const width = 96
 
-// Example writes a file with every setting of a station with these bundled plugins,
-// each with what it does. Some options of the storage are set, by their names; all else is commented out: the values are the defaults.
-// A setting is behind a bare #, a comment behind a # and a space.
+// Example returns a configuration file that documents every setting of a station with the given bundled plugins. The
+// storage options in set are active; all other settings are commented out and show their defaults. A commented-out
+// setting starts with "#", and a comment with "# ".
 func Example(storage, transport plugin.Info, set map[string]string) []byte {
 	var b strings.Builder
 	comment(&b, "", "The settings of a station. Those behind a # have their defaults: take away the # of those that you set. "+
@@ -28,8 +28,9 @@ func Example(storage, transport plugin.Info, set map[string]string) []byte {
 	comment(&b, "", "Where objects are stored. A station has one storage.")
 	exampleBlock(&b, storage, slices.Concat(storage.Options, pluginSettings), set)
 	b.WriteByte('\n')
-	comment(&b, "", "Where and how the station answers. There may be several transports, each with a block of its own. A plugin of another "+
-		"author is a block with its name and its program.")
+	comment(&b, "",
+		"Where and how the station answers. There may be several transports, each with a block of its own. A plugin of another "+
+			"author is a block with its name and its program.")
 	listening := listenSetting
 	listening.Default = DefaultListen
 	exampleBlock(&b, transport, slices.Concat(plugin.Schema{listening}, servingSettings, optionsOf(transport), pluginSettings), nil)
@@ -60,15 +61,15 @@ func example(b *strings.Builder, indent string, o plugin.Option, set map[string]
 	fmt.Fprintf(b, "%s%s%s = %s\n", indent, mark, o.Name, written(o.Type, value))
 }
 
-// written gives a value as it stands in a file.
+// written formats a value as HCL.
 func written(t plugin.Type, text string) string {
 	if t != plugin.String && t != plugin.Duration {
-		return text // numbers, true and false, and lists are written as they are
+		return text // numbers, booleans and lists need no quoting
 	}
 	return strings.NewReplacer("${", "$${", "%{", "%%{").Replace(strconv.Quote(text))
 }
 
-// comment writes a text as lines of a comment.
+// comment writes text as a word-wrapped comment.
 func comment(b *strings.Builder, indent, text string) {
 	line := indent + "#"
 	for word := range strings.FieldsSeq(text) {

@@ -17,10 +17,10 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// maxFile is the most bytes of a file.
+// maxFile is the size limit of a configuration file, in bytes.
 const maxFile = 64 << 10
 
-// read parses the file. It is empty where there is none, or where it cannot be read.
+// read parses the file. It returns an empty body if there is no file or it cannot be read.
 func (l *loader) read() *hclsyntax.Body {
 	if l.src.File == "" {
 		return &hclsyntax.Body{}
@@ -49,7 +49,7 @@ func readFile(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer f.Close() //nolint:errcheck // it was only read
+	defer f.Close() //nolint:errcheck // read-only
 	text, err := io.ReadAll(io.LimitReader(f, maxFile+1))
 	if err == nil && len(text) > maxFile {
 		err = fmt.Errorf("the file has more than %d KiB, which no station needs", maxFile>>10)
@@ -57,8 +57,8 @@ func readFile(path string) ([]byte, error) {
 	return text, err
 }
 
-// value gives the text of an attribute's value, which its option takes; what is
-// wrong is noted.
+// value validates an attribute against its option and returns the value as text. It records a problem if the value is
+// invalid.
 func (l *loader) value(a *hclsyntax.Attribute, o plugin.Option) (text string, ok bool) {
 	v, ok := l.literal(a.Expr)
 	if !ok {
@@ -73,7 +73,8 @@ func (l *loader) value(a *hclsyntax.Attribute, o plugin.Option) (text string, ok
 		list := make([]string, v.LengthInt())
 		for i, e := range v.AsValueSlice() {
 			if list[i], t, kind = textOf(e); t != plugin.String {
-				l.wrong(a.Expr.(*hclsyntax.TupleConsExpr).Exprs[i].Range(), "The option %s lists %s; it must be %s.", o.Name, kind, o.Allowed())
+				l.wrong(a.Expr.(*hclsyntax.TupleConsExpr).Exprs[i].Range(),
+					"The option %s lists %s; it must be %s.", o.Name, kind, o.Allowed())
 				ok = false
 			}
 		}
@@ -86,8 +87,8 @@ func (l *loader) value(a *hclsyntax.Attribute, o plugin.Option) (text string, ok
 	return text, true
 }
 
-// literal reads a value that is written out; what is none is noted. A variable or a calculation
-// would be another program to understand, and one that hostile input makes slow.
+// literal evaluates a literal and records a problem for any other expression. Variables and calculations would make the
+// file a program, which is harder to understand and which hostile input can make slow.
 func (l *loader) literal(e hclsyntax.Expression) (cty.Value, bool) {
 	wrong := hclsyntax.VisitAll(e, func(n hclsyntax.Node) hcl.Diagnostics {
 		switch n.(type) {
@@ -101,13 +102,14 @@ func (l *loader) literal(e hclsyntax.Expression) (cty.Value, bool) {
 		v, wrong = e.Value(nil)
 	}
 	if wrong.HasErrors() {
-		l.wrong(*wrong[0].Subject, "A value is written out: text stands in quotes, and there are no variables, functions and calculations. In text, $${ stands for a plain ${.")
+		l.wrong(*wrong[0].Subject,
+			"A value is written out: text stands in quotes, and there are no variables, functions and calculations. In text, $${ stands for a plain ${.")
 		return v, false
 	}
 	return v, true
 }
 
-// textOf gives a value as text, its type, and how messages call it.
+// textOf returns a value's text form, its type, and its description for error messages.
 func textOf(v cty.Value) (text string, t plugin.Type, kind string) {
 	switch {
 	case v.IsNull():
@@ -120,7 +122,7 @@ func textOf(v cty.Value) (text string, t plugin.Type, kind string) {
 	case v.Type() == cty.Number:
 		if n, exact := v.AsBigFloat().Int64(); exact == 0 {
 			text = strconv.FormatInt(n, 10)
-		} else { // which no option takes; to write it out exactly could take hours
+		} else { // no option accepts this, and formatting it exactly could take hours
 			f, _ := v.AsBigFloat().Float64()
 			text = strconv.FormatFloat(f, 'g', -1, 64)
 		}

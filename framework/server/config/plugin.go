@@ -17,24 +17,24 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// pluginBlock is a plugin's block, or what stands for it where the file has none.
+// pluginBlock is a plugin's block, or the implicit one if the file has none.
 type pluginBlock struct {
 	block
 	Plugin
 	kind    plugin.Kind
-	at      hcl.Range // of its first word
+	at      hcl.Range // position of the block's keyword
 	bundled bool
 	info    plugin.Info
-	broken  bool // its plugin cannot be asked
+	broken  bool // the plugin cannot be queried for its options
 }
 
-// blockExamples names the blocks that there are.
+// blockExamples shows the block types in error messages.
 const blockExamples = `storage "tsv" { … } and transport "http" { … }`
 
-// pluginName is what a plugin may be called.
+// pluginName matches a valid plugin name.
 var pluginName = regexp.MustCompile(`^[a-z][a-z0-9_-]{0,63}$`)
 
-// plugins reads the plugins' blocks. Those that are missing are the bundled ones.
+// plugins reads the plugin blocks. Missing blocks default to the bundled plugins.
 func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 	var storage *pluginBlock
 	var transports []*pluginBlock
@@ -45,11 +45,14 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 		case setting:
 			l.wrong(hb.TypeRange, "%s is a setting and no block: %[1]s = …", hb.Type)
 		case kind != plugin.Storage && kind != plugin.Transport:
-			l.wrong(hb.TypeRange, "There is no block %q.%s There are %s.", cut(hb.Type), meant(hb.Type, []string{"storage", "transport"}), blockExamples)
+			l.wrong(hb.TypeRange,
+				"There is no block %q.%s There are %s.", cut(hb.Type), meant(hb.Type, []string{"storage", "transport"}), blockExamples)
 		case len(hb.Labels) != 1:
 			l.wrong(hb.TypeRange, "A block has one name, as have %s.", blockExamples)
 		case !pluginName.MatchString(hb.Labels[0]):
-			l.wrong(hb.LabelRanges[0], "%q is no name of a plugin: it is up to 64 characters of a-z, 0-9, _ and -, of which the first is a letter.", cut(hb.Labels[0]))
+			l.wrong(hb.LabelRanges[0],
+				"%q is no name of a plugin: it is up to 64 characters of a-z, 0-9, _ and -, of which the first is a letter.",
+				cut(hb.Labels[0]))
 		case kind == plugin.Transport:
 			transports = append(transports, l.plugin(ctx, kind, hb.Labels[0], hb.Body, hb.TypeRange))
 		case storage != nil:
@@ -61,8 +64,9 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 	if storage == nil {
 		storage = l.plugin(ctx, plugin.Storage, "tsv", &hclsyntax.Body{}, hcl.Range{})
 	}
-	// Transports for visitors do not answer the operator, whose commands need a transport "http" beside them.
-	if visitors := func(b *pluginBlock) bool { return b.Serving.ObjectsOnly }; !l.http && (len(transports) == 0 || slices.ContainsFunc(transports, visitors)) {
+	// Public transports do not serve the operator, whose commands need a separate "http" transport.
+	if visitors := func(b *pluginBlock) bool { return b.Serving.ObjectsOnly }; !l.http &&
+		(len(transports) == 0 || slices.ContainsFunc(transports, visitors)) {
 		transports = slices.Insert(transports, 0, l.plugin(ctx, plugin.Transport, "http", &hclsyntax.Body{}, hcl.Range{}))
 	}
 	l.apart(transports)
@@ -75,10 +79,15 @@ func (l *loader) plugins(ctx context.Context, body *hclsyntax.Body) {
 	l.unused(storage)
 }
 
-// plugin reads the block of a plugin, by the options that the plugin declares.
+// plugin reads a plugin's block, using the options that the plugin declares.
 func (l *loader) plugin(ctx context.Context, kind plugin.Kind, name string, body *hclsyntax.Body, at hcl.Range) *pluginBlock {
 	title := fmt.Sprintf("%s %q", kind, name)
-	b := &pluginBlock{block: block{loader: l, title: title, body: body, given: map[string]Setting{}}, Plugin: Plugin{Name: name, Options: map[string]string{}}, kind: kind, at: at}
+	b := &pluginBlock{
+		block:  block{loader: l, title: title, body: body, given: map[string]Setting{}},
+		Plugin: Plugin{Name: name, Options: map[string]string{}},
+		kind:   kind,
+		at:     at,
+	}
 	for _, inner := range body.Blocks {
 		l.wrong(inner.TypeRange, "There are no blocks within %s.", title)
 	}
@@ -107,21 +116,22 @@ func (l *loader) plugin(ctx context.Context, kind plugin.Kind, name string, body
 	return b
 }
 
-// command finds what runs the plugin.
+// command determines the command that starts the plugin.
 func (b *pluginBlock) command() {
 	env, args := b.names("env"), b.list("args")
 	if b.text("program") == "" {
 		own, ok := b.src.Bundled[b.kind][b.Name]
 		if !ok {
 			names := slices.Sorted(maps.Keys(b.src.Bundled[b.kind]))
-			b.wrong(b.at, "There is no bundled %s plugin %q.%s There is %s; any other needs program = \"PATH\".", b.kind, b.Name, meant(b.Name, names), listed(names))
+			b.wrong(b.at, "There is no bundled %s plugin %q.%s There is %s; any other needs program = \"PATH\".", b.kind, b.Name,
+				meant(b.Name, names), listed(names))
 		}
 		if len(args) > 0 {
 			b.fault(b.given["args"], "A bundled plugin takes no arguments.")
 		}
 		b.bundled, b.info, b.Command = true, own.Info, own.Command
 	} else {
-		path, err := filepath.Abs(b.path("program")) // a name alone would be looked for in PATH
+		path, err := filepath.Abs(b.path("program")) // a bare name would be looked up in PATH
 		if err != nil {
 			b.fault(b.given["program"], "The program cannot be found: %v.", err)
 		}
@@ -133,7 +143,7 @@ func (b *pluginBlock) command() {
 	}
 }
 
-// ask learns what the plugin takes: one of others is started for that.
+// ask determines the plugin's options. It starts an external plugin to query them.
 func (b *pluginBlock) ask(ctx context.Context) {
 	if !b.bundled && !b.broken {
 		var err error
@@ -145,7 +155,7 @@ func (b *pluginBlock) ask(ctx context.Context) {
 	b.info.Options = optionsOf(b.info)
 }
 
-// show adds the settings of a block to those of the station.
+// show appends a block's settings to Config.Settings.
 func (l *loader) show(b *pluginBlock) {
 	for _, o := range slices.Concat(settingsOf(b.kind), b.info.Options) {
 		if b.kind == plugin.Storage || b.Serving.ObjectsOnly || !slices.Contains(forVisitors, o.Name) {
@@ -154,7 +164,7 @@ func (l *loader) show(b *pluginBlock) {
 	}
 }
 
-// unused notes the overrides that nothing takes.
+// unused records a problem for each override that no plugin accepts.
 func (l *loader) unused(storage *pluginBlock) {
 	for _, known := range Overrides {
 		o, given := l.over(known.target, known.Setting)

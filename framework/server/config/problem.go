@@ -10,15 +10,15 @@ import (
 	"github.com/hashicorp/hcl/v2"
 )
 
-// Problem is one thing that is wrong.
+// Problem is one error in the configuration.
 type Problem struct {
 	At           string // the file, or the variable or flag
-	Line, Column int    // in a file; 0 where it is about all of it
+	Line, Column int    // position in the file; 0 if the problem concerns the whole file
 	Text         string // a sentence
-	Usage        bool   // it is in how the program was called
+	Usage        bool   // the problem is in a flag or an environment variable
 }
 
-// String gives the problem on one line, FILE:LINE,COLUMN: text.
+// String formats the problem as "FILE:LINE,COLUMN: text".
 func (p Problem) String() string {
 	if p.Line == 0 {
 		return p.At + ": " + p.Text
@@ -26,10 +26,10 @@ func (p Problem) String() string {
 	return fmt.Sprintf("%s:%d,%d: %s", p.At, p.Line, p.Column, p.Text)
 }
 
-// Error is all that is wrong, in the order of the file.
+// Error lists all problems in file order.
 type Error []Problem
 
-// Error gives a line for each problem.
+// Error returns one line for each problem.
 func (e Error) Error() string {
 	lines := make([]string, len(e))
 	for i, p := range e {
@@ -38,7 +38,7 @@ func (e Error) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-// Usage reports whether nothing is wrong but how the program was called.
+// Usage reports whether all problems are in flags or environment variables.
 func (e Error) Usage() bool {
 	return !slices.ContainsFunc(e, func(p Problem) bool { return !p.Usage })
 }
@@ -50,12 +50,17 @@ func (l *loader) sorted() Error {
 	return l.problems
 }
 
-// wrong notes a problem at a place in the file.
+// wrong records a problem at a position in the file.
 func (l *loader) wrong(at hcl.Range, format string, args ...any) {
-	l.problems = append(l.problems, Problem{At: cmp.Or(l.src.File, "configuration"), Line: at.Start.Line, Column: at.Start.Column, Text: oneLine(format, args...)})
+	l.problems = append(l.problems, Problem{
+		At:     cmp.Or(l.src.File, "configuration"),
+		Line:   at.Start.Line,
+		Column: at.Start.Column,
+		Text:   oneLine(format, args...),
+	})
 }
 
-// fault notes that a value is not one that its setting can have.
+// fault records that a setting has an invalid value.
 func (l *loader) fault(s Setting, format string, args ...any) {
 	if s.From == File {
 		l.wrong(s.value, format, args...)
@@ -68,8 +73,7 @@ func oneLine(format string, args ...any) string {
 	return strings.Join(strings.Fields(fmt.Sprintf(format, args...)), " ")
 }
 
-// meant gives " Did you mean …?" where one of the names is close to what was
-// written, else nothing.
+// meant returns " Did you mean …?" if one of names is similar to written, and "" otherwise.
 func meant(written string, names []string) string {
 	best, least := "", min(3, len(written))
 	if len(written) <= 64 { // no name is longer
@@ -85,7 +89,7 @@ func meant(written string, names []string) string {
 	return fmt.Sprintf(" Did you mean %q?", best)
 }
 
-// cut keeps what a file holds from filling a message.
+// cut truncates text from the file for quoting in a message.
 func cut(s string) string {
 	if len(s) > 64 {
 		return strings.ToValidUTF8(s[:64], "") + "…"
@@ -93,7 +97,7 @@ func cut(s string) string {
 	return s
 }
 
-// listed writes names as people do: "a, b and c".
+// listed joins names as "a, b and c".
 func listed(names []string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")

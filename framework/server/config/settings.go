@@ -7,14 +7,19 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// DefaultListen is where the bundled HTTP transport answers by default.
+// DefaultListen is the default address of the bundled HTTP transport.
 const DefaultListen = "127.0.0.1:8001"
 
-// stationSettings declares what stands outside of blocks.
+// stationSettings declares the top-level settings.
 var stationSettings = plugin.Schema{
 	{Name: "station_id", Type: plugin.String, Default: "station1", Doc: "The name of this station. It stays with the data folder."},
 	{Name: "data", Type: plugin.String, Default: "./data", Doc: "The folder for what objects store. It is made if it is missing."},
-	{Name: "scripts", Type: plugin.String, Default: "./scripts", Doc: "The folder of the objects' scripts. Where it is not named and there is none, the bundled objects are served from the data folder."},
+	{
+		Name:    "scripts",
+		Type:    plugin.String,
+		Default: "./scripts",
+		Doc:     "The folder of the objects' scripts. Where it is not named and there is none, the bundled objects are served from the data folder.",
+	},
 	{Name: "env", Type: plugin.List, Default: "[]", Doc: "Names of environment variables that scripts may read with env.get."},
 	{
 		Name: "secrets", Type: plugin.List, Default: "[]",
@@ -69,29 +74,35 @@ var stationSettings = plugin.Schema{
 	},
 }
 
-// pluginSettings declares what stands in every plugin's block beside the options of
-// the plugin. Their names are plugin.Reserved.
+// pluginSettings declares the settings that every plugin block has in addition to the plugin's own options. Their names
+// are in plugin.Reserved.
 var pluginSettings = plugin.Schema{
 	{Name: "program", Type: plugin.String, Doc: "The program of the plugin. Where there is none it is the bundled plugin of that name."},
 	{Name: "args", Type: plugin.List, Default: "[]", Doc: "Arguments for the program."},
-	{Name: "sha256", Type: plugin.String, Doc: "The SHA-256 that the program must have, in 64 hexadecimal digits. Where there is none it is not checked."},
+	{
+		Name: "sha256",
+		Type: plugin.String,
+		Doc:  "The SHA-256 that the program must have, in 64 hexadecimal digits. Where there is none it is not checked.",
+	},
 	{Name: "env", Type: plugin.List, Default: "[]", Doc: "Names of further environment variables that the plugin's process gets."},
 }
 
-// listenSetting is one that transports have besides.
+// listenSetting is the address setting of a transport.
 var listenSetting = plugin.Option{
-	Name: "listen", Type: plugin.String, Doc: "Where it answers: HOST:PORT on loopback, where port 0 picks a free one, or unix:PATH for a socket of this user alone. " +
+	Name: "listen",
+	Type: plugin.String,
+	Doc: "Where it answers: HOST:PORT on loopback, where port 0 picks a free one, or unix:PATH for a socket of this user alone. " +
 		"With serves = \"objects\" HOST may be any IP address of this machine, or 0.0.0.0 for all. A plugin that connects to a broker instead needs none.",
 }
 
-// Declared gives the settings that Overrides names, with those of a storage.
+// Declared returns a schema that covers the settings in Overrides, including the given storage options.
 func Declared(storage plugin.Schema) plugin.Schema {
 	listening := listenSetting
 	listening.Default = DefaultListen
 	return slices.Concat(stationSettings, plugin.Schema{listening}, storage)
 }
 
-// servingSettings are the others that transports have: what the kernel lets clients do.
+// servingSettings declares the transport settings that control what clients may do.
 var servingSettings = plugin.Schema{
 	{
 		Name: "serves", Type: plugin.String, Default: "all", OneOf: []string{"all", "objects"},
@@ -129,10 +140,10 @@ var servingSettings = plugin.Schema{
 // defaultVisitorBody is the default of max_body for visitors.
 const defaultVisitorBody = 1 << 20
 
-// forVisitors names the settings that mean nothing where a transport serves all.
+// forVisitors lists the settings that apply only with serves = "objects".
 var forVisitors = []string{"hosts", "proxies", "rate"}
 
-// settingsOf declares what the block of a plugin has beside the plugin's own options.
+// settingsOf returns the settings that a plugin block has in addition to the plugin's own options.
 func settingsOf(kind plugin.Kind) plugin.Schema {
 	if kind == plugin.Transport {
 		return slices.Concat(pluginSettings, plugin.Schema{listenSetting}, servingSettings)
@@ -140,14 +151,13 @@ func settingsOf(kind plugin.Kind) plugin.Schema {
 	return pluginSettings
 }
 
-// optionsOf gives the options of a plugin that can be set: where one is called as a
-// setting of the station is, the station's counts.
+// optionsOf returns the plugin's options, except those that are shadowed by a setting of the same name.
 func optionsOf(i plugin.Info) plugin.Schema {
 	names := settingsOf(i.Kind).Names()
 	return slices.DeleteFunc(slices.Clone(i.Options), func(o plugin.Option) bool { return slices.Contains(names, o.Name) })
 }
 
-// target is what an override is for.
+// target identifies the block that an override applies to.
 type target string
 
 const (
@@ -156,16 +166,16 @@ const (
 	forHTTP    target = "http"
 )
 
-// Overridable is a setting that a variable or a flag can give.
+// Overridable is a setting that an environment variable or a flag can override.
 type Overridable struct {
 	Setting  string
 	Variable string
 	Flag     string // without the dashes; empty for none
-	List     bool   // the variable holds texts that are separated by commas; the flag may be repeated
+	List     bool   // the variable is a comma-separated list, and the flag may be repeated
 	target   target
 }
 
-// Overrides lists all of them.
+// Overrides lists the settings that can be overridden.
 var Overrides = []Overridable{
 	{Setting: "station_id", Variable: "STATION_ID", Flag: "station-id", target: forStation},
 	{Setting: "data", Variable: "STATION_DATA", Flag: "data", target: forStation},
@@ -173,7 +183,7 @@ var Overrides = []Overridable{
 	{Setting: "env", Variable: "STATION_ENV", Flag: "env", List: true, target: forStation},
 	{Setting: "secrets", Variable: "STATION_SECRETS", Flag: "secrets", List: true, target: forStation},
 	{Setting: "outgoing", Variable: "STATION_OUTGOING", Flag: "outgoing", List: true, target: forStation},
-	{Setting: "smtp", Variable: "STATION_SMTP", target: forStation}, // others on the machine see flags
+	{Setting: "smtp", Variable: "STATION_SMTP", target: forStation}, // no flag: other users of the machine can see flags
 	{Setting: "mail_from", Variable: "STATION_MAIL_FROM", target: forStation},
 	{Setting: "emails_per_hour", Variable: "STATION_EMAILS_PER_HOUR", target: forStation},
 	{Setting: "alerts", Variable: "STATION_ALERTS", List: true, target: forStation}, // as for smtp
@@ -189,7 +199,7 @@ var Overrides = []Overridable{
 	{Setting: "max_log_size", Variable: "STATION_MAX_LOG_SIZE", Flag: "max-log-size", target: forStorage},
 }
 
-// over gives the override that counts for a setting.
+// over returns the override for a setting of the given target, if there is one.
 func (l *loader) over(t target, setting string) (Override, bool) {
 	o, given := l.src.Over[setting]
 	return o, given && slices.ContainsFunc(Overrides, func(o Overridable) bool { return o.Setting == setting && o.target == t })

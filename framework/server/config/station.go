@@ -17,10 +17,10 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// hidden are the settings whose values are secrets.
+// hidden lists the settings whose values are secrets.
 var hidden = []string{"join_token", "smtp"}
 
-// station reads what stands outside of blocks.
+// station reads the top-level settings.
 func (l *loader) station(body *hclsyntax.Body) {
 	b := &block{loader: l, body: body, given: map[string]Setting{}}
 	b.take(stationSettings, forStation)
@@ -36,7 +36,8 @@ func (l *loader) station(body *hclsyntax.Body) {
 	c.Env, c.Secrets = b.names("env"), b.names("secrets")
 	for _, name := range c.Secrets {
 		if slices.Contains(c.Env, name) {
-			b.fault(b.given["secrets"], "The option env lists %s too, so that scripts could read this secret. Name it in one of them.", name)
+			b.fault(b.given["secrets"],
+				"The option env lists %s too, so that scripts could read this secret. Name it in one of them.", name)
 		}
 	}
 	c.NoJobs = b.text("no_jobs") == "true"
@@ -44,7 +45,10 @@ func (l *loader) station(body *hclsyntax.Body) {
 	c.Outgoing.Off = c.NoJobs
 	c.Alerts = b.alerts()
 	c.Cluster = cluster.Settings{
-		Listen: b.hostPort("cluster_listen", false), Advertise: b.hostPort("advertise", true), Join: b.hostPort("join", true), Token: b.text("join_token"),
+		Listen:    b.hostPort("cluster_listen", false),
+		Advertise: b.hostPort("advertise", true),
+		Join:      b.hostPort("join", true),
+		Token:     b.text("join_token"),
 	}
 	if b.text("replace") != "" {
 		c.Cluster.Replace = b.stationID("replace")
@@ -64,10 +68,10 @@ func (l *loader) station(body *hclsyntax.Body) {
 	}
 }
 
-// outgoing reads what scripts may send, and where to.
+// outgoing reads the settings for outgoing requests and email.
 func (b *block) outgoing() outgoing.Settings {
 	s := outgoing.Settings{Allow: b.list("outgoing"), SMTP: b.text("smtp"), MailFrom: b.text("mail_from")}
-	s.MailRate, _ = strconv.Atoi(b.text("emails_per_hour")) // which plugin.Option.Check has read
+	s.MailRate, _ = strconv.Atoi(b.text("emails_per_hour")) // validated by plugin.Option.Check
 	if _, err := outgoing.New(s); err != nil {
 		b.fault(b.given["outgoing"], "The option %v.", err)
 	}
@@ -86,7 +90,7 @@ func (b *block) outgoing() outgoing.Settings {
 	return s
 }
 
-// alerts reads who hears how the station is. What is wrong may be a secret, and is not shown.
+// alerts reads the alert recipients. Problems do not quote an invalid entry, because it may be a secret.
 func (b *block) alerts() []string {
 	list := b.list("alerts")
 	for i, to := range list {
@@ -122,8 +126,8 @@ func (b *block) stationID(name string) id.Station {
 	return station
 }
 
-// hostPort reads an address of the cluster, HOST:PORT; it may be empty. To a reachable one other
-// stations connect.
+// hostPort reads an optional cluster address of the form HOST:PORT. If reachable is true, other stations must be able
+// to connect to it.
 func (b *block) hostPort(name string, reachable bool) string {
 	text, example := b.text(name), "192.168.1.20:8002"
 	if !reachable {
@@ -136,12 +140,13 @@ func (b *block) hostPort(name string, reachable bool) string {
 	if err == nil {
 		_, err = strconv.ParseUint(port, 10, 16)
 	}
-	ip, _ := netip.ParseAddr(host) // that of a name is invalid, and not unspecified
+	ip, _ := netip.ParseAddr(host) // a host name yields the zero Addr, which is not unspecified
 	switch {
 	case err != nil:
 		b.fault(b.given[name], "The option %s is %q; it must be HOST:PORT, such as %s.", name, cut(text), example)
 	case reachable && (host == "" || port == "0" || ip.IsUnspecified()):
-		b.fault(b.given[name], "The option %s is %q, to which no station can connect; it must name a machine and its port, such as %s.", name, cut(text), example)
+		b.fault(b.given[name], "The option %s is %q, to which no station can connect; it must name a machine and its port, such as %s.",
+			name, cut(text), example)
 	}
 	return text
 }

@@ -12,11 +12,11 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// serving reads what the kernel lets the clients of a transport do.
+// serving reads the settings that control what a transport's clients may do.
 func (b *pluginBlock) serving() {
 	b.take(servingSettings, "")
 	number := func(name string) int64 {
-		n, _ := strconv.ParseInt(b.text(name), 10, 64) // it was checked
+		n, _ := strconv.ParseInt(b.text(name), 10, 64) // already validated
 		return n
 	}
 	b.Serving = listen.Serving{
@@ -45,16 +45,18 @@ func (b *pluginBlock) serving() {
 	}
 }
 
-// hostName is one in lower case, or an IPv4 address.
+// hostName matches a lowercase host name or an IPv4 address.
 var hostName = regexp.MustCompile(`^[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*$`)
 
-// hosts gives the names under which visitors reach the transport.
+// hosts returns the host names at which visitors reach the transport.
 func (b *pluginBlock) hosts() []string {
 	var all []string
 	for _, name := range b.list("hosts") {
 		host := strings.ToLower(name)
 		if len(host) > 253 || !hostName.MatchString(host) {
-			b.fault(b.given["hosts"], "The option hosts lists %q; it must list host names alone, such as \"app.example.com\", without a scheme and a port.", cut(name))
+			b.fault(b.given["hosts"],
+				"The option hosts lists %q; it must list host names alone, such as \"app.example.com\", without a scheme and a port.",
+				cut(name))
 		}
 		if !slices.Contains(all, host) {
 			all = append(all, host)
@@ -63,7 +65,7 @@ func (b *pluginBlock) hosts() []string {
 	return all
 }
 
-// proxies gives the addresses of proxies on other machines.
+// proxies returns the addresses of the trusted proxies on other machines.
 func (b *pluginBlock) proxies() (all []netip.Prefix) {
 	for _, text := range b.list("proxies") {
 		p, err := netip.ParsePrefix(text)
@@ -71,18 +73,19 @@ func (b *pluginBlock) proxies() (all []netip.Prefix) {
 			p, err = netip.PrefixFrom(a, a.BitLen()), nil
 		}
 		if err != nil {
-			b.fault(b.given["proxies"], "The option proxies lists %q; it must list addresses, such as \"10.0.0.2\" or \"172.16.0.0/12\".", cut(text))
+			b.fault(b.given["proxies"],
+				"The option proxies lists %q; it must list addresses, such as \"10.0.0.2\" or \"172.16.0.0/12\".", cut(text))
 		}
 		all = append(all, p)
 	}
 	return all
 }
 
-// address reads where a transport answers.
+// address reads the transport's listen address.
 func (b *pluginBlock) address() {
 	t := target("")
 	operators := b.Name == "http" && !b.Serving.ObjectsOnly
-	if operators && !b.http { // a variable or a flag means the operator's first one
+	if operators && !b.http { // overrides apply to the operator's first transport
 		t, b.http = forHTTP, true
 	}
 	before := len(b.problems)
@@ -94,7 +97,8 @@ func (b *pluginBlock) address() {
 	}
 	switch {
 	case s.Value != "":
-	case !b.bundled || b.broken || len(b.problems) > before: // it may have no listener, or what is wrong is told already
+	// The plugin may not need a listener, or the problem is already recorded.
+	case !b.bundled || b.broken || len(b.problems) > before:
 		return
 	case b.Serving.ObjectsOnly:
 		b.wrong(b.at, "%s needs to be told where visitors reach it, such as listen = \"0.0.0.0:8080\".", b.title)
@@ -120,7 +124,7 @@ func (b *pluginBlock) address() {
 	}
 }
 
-// apart sees to it that no two transports answer at one place.
+// apart records a problem for each transport whose address overlaps an earlier one.
 func (l *loader) apart(transports []*pluginBlock) {
 	for i, b := range transports {
 		for _, other := range transports[:i] {
@@ -128,7 +132,7 @@ func (l *loader) apart(transports []*pluginBlock) {
 				continue
 			}
 			whose := fmt.Sprintf("%s of line %d answers", other.title, other.at.Start.Line)
-			if other.at.Empty() { // it is the operator's, which the file does not name
+			if other.at.Empty() { // the operator's implicit transport
 				whose = "the station answers its operator"
 			}
 			l.wrong(b.at, "%s cannot answer on %s: %s on %s. Give one of them another address.", b.title, b.Listen, whose, other.Listen)
