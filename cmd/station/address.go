@@ -19,12 +19,12 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// addressFile is the file in a data folder that says where its station answers the operator. The
-// station locks it for as long as it lives: the port of one that has ended may be another's by now.
+// addressFile is the file in a data folder that holds the operator address of its station. The station keeps it locked
+// while it runs, because the port of a stopped station may have been reused by another.
 const addressFile = "address"
 
-// writeAddress has the commands for a data folder find the station that runs on it. The lock ends
-// with the file that it gives.
+// writeAddress writes and locks addressFile, so that other commands can find the station. Closing the returned file
+// releases the lock.
 func writeAddress(c *config.Config, at []net.Addr) (*os.File, error) {
 	address := ""
 	for i, t := range c.Transports {
@@ -46,7 +46,7 @@ func writeAddress(c *config.Config, at []net.Addr) (*os.File, error) {
 		return nil, err
 	}
 	if _, err = f.WriteString(address + "\n"); err == nil {
-		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX) // a command that looks at the lock has it for a moment
+		err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX) // blocking, because ownStation holds the lock briefly
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
@@ -54,11 +54,12 @@ func writeAddress(c *config.Config, at []net.Addr) (*os.File, error) {
 	return f, nil
 }
 
-// ownStation says where the station answers that runs on the data folder of the settings, and which
-// file says so. It is never the station of another folder.
+// ownStation returns the address of the station that runs on the configured data folder, and the file that it read the
+// address from. It never returns the station of another folder.
 func ownStation(cmd *cobra.Command) (at, from string, err error) {
 	over := map[string]config.Override{}
-	if data := os.Getenv("STATION_DATA"); data != "" { // the other settings do not count here, and --data of "station run" is its body
+	// Ignore the flags: --data of "station run" is the request body. No other setting matters here.
+	if data := os.Getenv("STATION_DATA"); data != "" {
 		over["data"] = config.Override{Value: data, From: config.Variable, At: "STATION_DATA"}
 	}
 	c, err := readConfig(cmd, config.Sources{Over: over})
@@ -68,12 +69,14 @@ func ownStation(cmd *cobra.Command) (at, from string, err error) {
 	from = filepath.Join(c.Data, addressFile)
 	f, err := os.Open(from)
 	if err == nil {
-		defer f.Close() //nolint:errcheck // it was only read
+		defer f.Close() //nolint:errcheck // read-only
 		err = syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB)
 	}
 	switch {
 	case err == nil || errors.Is(err, fs.ErrNotExist):
-		return "", "", cli.Exit(cli.Unreachable, fmt.Errorf("no station runs on the data folder %s: start one with \"station serve\", or name another with --url, such as http://%s", c.Data, config.DefaultListen))
+		return "", "", cli.Exit(cli.Unreachable,
+			fmt.Errorf("no station runs on the data folder %s: start one with \"station serve\", or name another with --url, such as http://%s",
+				c.Data, config.DefaultListen))
 	case !errors.Is(err, syscall.EWOULDBLOCK):
 		return "", "", fmt.Errorf("which station runs on the data folder cannot be seen; name it with --url: %w", err)
 	}
@@ -84,8 +87,8 @@ func ownStation(cmd *cobra.Command) (at, from string, err error) {
 	return at, from, err
 }
 
-// siteAddress says where a browser on this machine finds an object's website: at the station of the data folder, or
-// where that will answer.
+// siteAddress returns the local URL of an object's site. It uses the port of the running station or, if there is none,
+// the configured port.
 func siteAddress(cmd *cobra.Command, object id.Object) (string, error) {
 	at, _, err := ownStation(cmd)
 	if err != nil {
@@ -98,7 +101,7 @@ func siteAddress(cmd *cobra.Command, object id.Object) (string, error) {
 		}
 	}
 	host := string(object) + ".localhost"
-	if _, port, err := net.SplitHostPort(strings.TrimPrefix(at, "http://")); err == nil { // a unix socket has none
+	if _, port, err := net.SplitHostPort(strings.TrimPrefix(at, "http://")); err == nil { // a Unix socket has no port
 		host = net.JoinHostPort(host, port)
 	}
 	return "http://" + host, nil

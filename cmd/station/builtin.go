@@ -19,15 +19,15 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// builtins are the plugins inside this binary. They run as processes of their
-// own, like any other: the station starts itself again with plugin-serve.
+// builtins lists the plugins in this binary. Like any other plugin, each runs in its own process: the station executes
+// itself with plugin-serve.
 var builtins = map[string]func() plugin.Plugin{
 	"cluster-raft":   func() plugin.Plugin { return clusterraft.New(sdk.Log(), version()) },
 	"storage-tsv":    func() plugin.Plugin { return storagetsv.New(sdk.Log(), version()) },
 	"transport-http": func() plugin.Plugin { return transporthttp.New(sdk.Log(), version()) },
 }
 
-// bundled says how to run the plugins inside this binary, and what they take.
+// bundled returns the command and the description of each built-in plugin.
 func bundled() (map[plugin.Kind]map[string]config.Bundled, error) {
 	self, err := os.Executable()
 	if err != nil {
@@ -36,7 +36,10 @@ func bundled() (map[plugin.Kind]map[string]config.Bundled, error) {
 	all := map[plugin.Kind]map[string]config.Bundled{plugin.Cluster: {}, plugin.Storage: {}, plugin.Transport: {}}
 	for full, make := range builtins {
 		kind, name, _ := strings.Cut(full, "-")
-		all[plugin.Kind(kind)][name] = config.Bundled{Command: pluginhost.Command{Path: self, Args: []string{"plugin-serve", full}}, Info: make().Info()}
+		all[plugin.Kind(kind)][name] = config.Bundled{
+			Command: pluginhost.Command{Path: self, Args: []string{"plugin-serve", full}},
+			Info:    make().Info(),
+		}
 	}
 	return all, nil
 }
@@ -49,7 +52,8 @@ func pluginServeCommand() *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			make, ok := builtins[args[0]]
 			if !ok {
-				return cli.Usage("no bundled plugin is called %q; there are %s", args[0], strings.Join(slices.Sorted(maps.Keys(builtins)), ", "))
+				return cli.Usage("no bundled plugin is called %q; there are %s", args[0],
+					strings.Join(slices.Sorted(maps.Keys(builtins)), ", "))
 			}
 			sdk.Serve(make())
 			return nil

@@ -9,24 +9,24 @@ import (
 	"sync"
 )
 
-// devLog prints what the stations of "station dev" write, in whole lines that begin with the station's name. A start has
-// many lines, and warnings that pass. So they are kept until all stations are ready, and printed only if one is not.
+// devLog prints the output of the "station dev" stations, with the station's name before each line. Startup is verbose
+// and has transient warnings, so its output is buffered and printed only if a station fails to become ready.
 type devLog struct {
-	ready chan struct{} // closed once all stations are
+	ready chan struct{} // closed once all stations are ready
 
 	mu    sync.Mutex
 	to    io.Writer
-	urls  []string // of those that are ready, by number
-	left  int      // how many are not
+	urls  []string // by station index; empty until that station is ready
+	left  int      // number of stations that are not ready
 	kept  []string
-	tells bool // nothing is kept any more
+	tells bool // lines are printed instead of buffered in kept
 }
 
 func newDevLog(to io.Writer, n int) *devLog {
 	return &devLog{ready: make(chan struct{}), to: to, urls: make([]string, n), left: n}
 }
 
-// copy prints what station i writes, from 0, until it ends.
+// copy logs the output of the station with index i until it ends.
 func (l *devLog) copy(i int, from io.Reader) {
 	lines := bufio.NewReader(from)
 	for {
@@ -40,7 +40,7 @@ func (l *devLog) copy(i int, from io.Reader) {
 	}
 }
 
-// aboutScripts matches lines that answer whoever saves a script.
+// aboutScripts matches the log lines that report the result of saving a script.
 var aboutScripts = regexp.MustCompile(` level=INFO msg="?(script|module|object) `)
 
 func (l *devLog) add(i int, line string) {
@@ -58,7 +58,8 @@ func (l *devLog) add(i int, line string) {
 	switch {
 	case !l.tells:
 		l.kept = append(l.kept, named)
-	case l.left > 0, !strings.Contains(line, " level=INFO "), i == 0 && aboutScripts.MatchString(line): // the others follow the first
+	// The other stations would only repeat the first one's lines about scripts.
+	case l.left > 0, !strings.Contains(line, " level=INFO "), i == 0 && aboutScripts.MatchString(line):
 		fmt.Fprint(l.to, named)
 	}
 }
@@ -71,11 +72,11 @@ func (l *devLog) release() {
 	l.kept, l.tells = nil, true
 }
 
-// addresses says where the stations answer.
+// addresses returns a message that lists the stations' URLs.
 func (l *devLog) addresses() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	first := l.urls[0][:strings.IndexAny(l.urls[0]+",", ",;")] // what else is said comes after one of these
+	first := l.urls[0][:strings.IndexAny(l.urls[0]+",", ",;")] // drop the rest of the readiness line
 	text := "Commands in another terminal ask the first one after: export STATION_URL=" + first + "\n"
 	for i, url := range l.urls {
 		text += fmt.Sprintf("%s is ready at %s\n", stationName(i), url)

@@ -39,7 +39,7 @@ func runImport(cmd *cobra.Command, args []string) error {
 	return importFolder(cmd, args[0], settings)
 }
 
-// onlyFor refuses flags that are for another kind of import.
+// onlyFor returns a usage error if one of the flags is set. They apply only to the kind of import that what names.
 func onlyFor(cmd *cobra.Command, what string, flags ...string) error {
 	for _, f := range flags {
 		if cmd.Flags().Changed(f) {
@@ -49,7 +49,7 @@ func onlyFor(cmd *cobra.Command, what string, flags ...string) error {
 	return nil
 }
 
-// importFolder starts the storage as a station does, and imports a folder of the prototype into it.
+// importFolder starts the storage plugin and imports a data folder of the Python prototype into it.
 func importFolder(cmd *cobra.Command, dir string, settings *config.Config) error {
 	data, err := filepath.Abs(settings.Data)
 	if err != nil {
@@ -70,7 +70,8 @@ func importFolder(cmd *cobra.Command, dir string, settings *config.Config) error
 	defer plugins.Close()
 	var store pluginhost.Storage
 	spec := pluginhost.Spec{Kind: plugin.Storage, Name: settings.Storage.Name, Command: settings.Storage.Command}
-	running, err := plugins.Supervise(cmd.Context(), spec, store.Use(plugin.Config{Station: settings.Station, DataDir: data, Options: settings.Storage.Options}))
+	running, err := plugins.Supervise(cmd.Context(), spec,
+		store.Use(plugin.Config{Station: settings.Station, DataDir: data, Options: settings.Storage.Options}))
 	if err != nil {
 		if errs.From(err).CodeOf() == "folder_in_use" {
 			err = fmt.Errorf("%w End the station that runs on it first, or name another folder with --data", err)

@@ -16,26 +16,29 @@ import (
 	"github.com/dbbasic/station/scripts"
 )
 
-// scriptsFolder is where init writes the bundled objects, and where serve looks for scripts.
+// scriptsFolder is the folder where init writes the bundled objects and serve looks for scripts.
 const scriptsFolder = "scripts"
 
-// writeInit writes what is missing, and says what became of the settings and of the scripts.
+// writeInit writes the configuration file and the bundled scripts if they are missing, and prints the outcome.
 func writeInit(cmd *cobra.Command, args []string) error {
 	stdout, dir := cmd.OutOrStdout(), folderOf(args)
 	folder := filepath.Join(dir, scriptsFolder)
 	if cli.Is(cmd, "lib") {
-		if _, err := os.Stat(folder); err != nil { // a new one would hide the scripts that a station has in its data folder
-			return fmt.Errorf("there is no folder %s to write lib into: without --lib, \"station init\" makes one with all bundled scripts", folder)
+		// Creating the folder would hide the scripts in a station's data folder.
+		if _, err := os.Stat(folder); err != nil {
+			return fmt.Errorf("there is no folder %s to write lib into: without --lib, \"station init\" makes one with all bundled scripts",
+				folder)
 		}
 		return errors.Join(writeBundled(stdout, scripts.Files, "lib", folder))
 	}
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return err
 	}
-	example := config.Example(builtins["storage-tsv"]().Info(), builtins["transport-http"]().Info(), map[string]string{"log_retention": "90d"})
+	example := config.Example(builtins["storage-tsv"]().Info(), builtins["transport-http"]().Info(),
+		map[string]string{"log_retention": "90d"})
 	left := writeOwn(stdout, dir, config.FileName, example, never)
 	files := fs.FS(scripts.Files)
-	served := filepath.Join(dir, "data", scriptsFolder) // a station has written them there, and may have others by now
+	served := filepath.Join(dir, "data", scriptsFolder) // prefer the scripts that a station has served, which may have changed
 	if _, err := os.Stat(served); err == nil {
 		files = os.DirFS(served)
 	}
@@ -43,10 +46,10 @@ func writeInit(cmd *cobra.Command, args []string) error {
 	return errors.Join(left, changed, err)
 }
 
-// writeBundled writes those files below root that the scripts folder lacks, and says how many. One of other content is
-// left, and an errOtherContent.
+// writeBundled copies the missing files below root into folder, and prints how many it wrote. It leaves files with
+// different content unchanged, and reports each as errOtherContent in left.
 func writeBundled(stdout io.Writer, files fs.FS, root, folder string) (left, failed error) {
-	count := map[bool]int{} // of files, by whether they were written
+	count := map[bool]int{} // number of files, by whether they were written
 	failed = fs.WalkDir(files, root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -71,15 +74,15 @@ func writeBundled(stdout io.Writer, files fs.FS, root, folder string) (left, fai
 	return left, failed
 }
 
-// folderOf gives the folder that a command is told, or the working directory.
+// folderOf returns the folder argument, or "." if there is none.
 func folderOf(args []string) string { return append(args, ".")[0] }
 
-// never is for files that are never replaced.
+// never is a mayReplace function that always refuses.
 func never([]byte) bool { return false }
 
 var errOtherContent = errors.New("has other content and was left as it is")
 
-// outcome says what became of a file.
+// outcome describes the result of writeFile.
 func outcome(wrote bool) string {
 	if wrote {
 		return "wrote"
@@ -87,7 +90,7 @@ func outcome(wrote bool) string {
 	return "unchanged"
 }
 
-// writeOwn writes a file as writeFile does, and says so.
+// writeOwn calls writeFile and prints the outcome.
 func writeOwn(stdout io.Writer, dir, name string, text []byte, mayReplace func(old []byte) bool) error {
 	wrote, err := writeFile(dir, name, text, mayReplace)
 	if err == nil {
@@ -96,14 +99,14 @@ func writeOwn(stdout io.Writer, dir, name string, text []byte, mayReplace func(o
 	return err
 }
 
-// writeFile writes a file below dir, wherever links lead, unless it has the text already. One of other content is left
-// unless mayReplace allows it.
+// writeFile writes a file below dir, unless it already contains text. Symbolic links cannot lead outside dir. A file
+// with different content is replaced only if mayReplace allows it.
 func writeFile(dir, name string, text []byte, mayReplace func(old []byte) bool) (wrote bool, err error) {
 	root, err := os.OpenRoot(dir)
 	if err != nil {
 		return false, err
 	}
-	defer root.Close() //nolint:errcheck // the files are closed
+	defer root.Close() //nolint:errcheck // all files are already closed
 	old, err := root.ReadFile(name)
 	switch {
 	case err == nil && bytes.Equal(old, text):
@@ -117,7 +120,7 @@ func writeFile(dir, name string, text []byte, mayReplace func(old []byte) bool) 
 		return false, err
 	}
 	if err := root.WriteFile(name, text, 0o644); err != nil {
-		return false, errors.Join(err, root.Remove(name)) // half a script would be served
+		return false, errors.Join(err, root.Remove(name)) // a partial script would be served
 	}
 	return true, nil
 }

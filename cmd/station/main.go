@@ -17,21 +17,21 @@ func run() int {
 	defer stop()
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
-	if !signal.Ignored(syscall.SIGHUP) { // else nohup has started it, so that it outlives its terminal
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP so that the process outlives its terminal
 		signal.Notify(signals, syscall.SIGHUP)
 	}
 	go endBy(signals, stop)
 	return execute(ctx, os.Args[1:], os.Stdout, os.Stderr)
 }
 
-// endBy stops at the first signal, and has the second end the process at once, as if there were no handler, however soon
-// it comes. A hangup is never the second: when a terminal closes, the system sends one, and the shell another.
+// endBy calls stop on the first signal. A second signal gets its default action and kills the process, however soon it
+// arrives. SIGHUP never counts as the second: when a terminal closes, both the system and the shell send one.
 func endBy(signals chan os.Signal, stop context.CancelFunc) {
 	<-signals
 	signal.Ignore(syscall.SIGHUP)
-	signal.Stop(signals) // whoever sees that the process stops can end it with a signal
+	signal.Stop(signals) // before stop, so that a signal sent during shutdown kills the process
 	stop()
-	for len(signals) > 0 { // they came before there was no handler
+	for len(signals) > 0 { // resend the signals that arrived before signal.Stop
 		again := <-signals
 		if again == syscall.SIGHUP {
 			continue

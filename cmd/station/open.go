@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/server/config"
 )
 
-// consoleAt gives the address of the console. It is empty for a station that no browser can ask, such as one on a socket.
+// consoleAt returns the console's URL, or "" if a browser cannot reach the station, as with a Unix socket.
 func consoleAt(transports []config.Plugin, at []net.Addr) string {
 	for i, t := range transports {
 		if tcp, ok := at[i].(*net.TCPAddr); ok && t.Name == "http" && !t.Serving.ObjectsOnly {
@@ -21,7 +21,7 @@ func consoleAt(transports []config.Plugin, at []net.Addr) string {
 	return ""
 }
 
-// openConsole has the user's browser open the console. Where that fails, the station serves all the same.
+// openConsole opens the console in the user's browser. A failure is only logged.
 func openConsole(ctx context.Context, log *slog.Logger, address string) {
 	if address == "" {
 		log.Warn("--open opens nothing: a browser needs the transport \"http\" at an address such as 127.0.0.1:8001")
@@ -32,7 +32,7 @@ func openConsole(ctx context.Context, log *slog.Logger, address string) {
 		program = "open"
 	}
 	cmd := exec.CommandContext(context.WithoutCancel(ctx), program, address)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // else the Ctrl-C that ends the station also ends a browser that this has started
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // keep Ctrl-C from also killing the browser
 	go func() {
 		if err := cmd.Run(); err != nil {
 			log.Warn("no browser has opened the console: open it yourself", "address", address, "error", err)

@@ -18,10 +18,10 @@ import (
 
 const modulePath = "github.com/dbbasic/station"
 
-// exampleOf names the plugin of sdk/examples that an author begins with, by its kind.
+// exampleOf maps a plugin kind to the plugin in sdk/examples that serves as its template.
 var exampleOf = map[string]string{"storage": "bolt", "transport": "https"}
 
-// pluginName is what a plugin can be called: a word of the configuration, of a Go module and of a folder.
+// pluginName matches a name that is valid in the configuration, as a Go module and as a folder.
 var pluginName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
 
 func newPlugin(cmd *cobra.Command, args []string) error {
@@ -45,16 +45,17 @@ func newPlugin(cmd *cobra.Command, args []string) error {
 	if sdk == "" && publishedVersion() == "" {
 		fmt.Fprintf(out, "  go mod edit -replace %s=CHECKOUT   # this station was built from one: its folder\n", modulePath)
 	}
-	fmt.Fprintf(out, "  go mod tidy\n  go test ./...\n  go build -o %s-%s .\nand name it in station.hcl, as its README.md says.\n", kind, name)
+	fmt.Fprintf(out,
+		"  go mod tidy\n  go test ./...\n  go build -o %s-%s .\nand name it in station.hcl, as its README.md says.\n", kind, name)
 	return nil
 }
 
-// writePlugin writes the example of a kind, under another name, into a folder without files.
+// writePlugin writes a renamed copy of the example plugin for kind into dir, which must be empty or missing.
 func writePlugin(dir, kind, name, module string) error {
 	if there, _ := os.ReadDir(dir); len(there) > 0 {
 		return fmt.Errorf("the folder %s has files and was left as it is: name another one", dir)
 	}
-	old := exampleOf[kind] // which other words have too, such as "bbolt"
+	old := exampleOf[kind] // replaced only in context, because it also occurs in words such as "bbolt"
 	rename := strings.NewReplacer("-"+old, "-"+name, kind+` "`+old, kind+` "`+name, `Name: "`+old, `Name: "`+name)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -70,11 +71,11 @@ func writePlugin(dir, kind, name, module string) error {
 	return errors.Join(copied, write("go.mod", module))
 }
 
-// pluginModule gives a go.mod that asks for this station's version, or for the checkout in the folder sdk.
+// pluginModule returns a go.mod that requires this station's version or, if sdk is set, the checkout in that folder.
 func pluginModule(name, sdk string) (string, error) {
 	version := publishedVersion()
 	if version == "" || sdk != "" {
-		version = "v0.0.0" // stands for what a replace names
+		version = "v0.0.0" // placeholder for the replace directive
 	}
 	text := fmt.Sprintf("module %s\n\ngo 1.26.0\n\nrequire %s %s\n", name, modulePath, version)
 	if sdk == "" {
@@ -91,7 +92,8 @@ func pluginModule(name, sdk string) (string, error) {
 	return text + fmt.Sprintf("\nreplace %s => %q\n", modulePath, folder), nil
 }
 
-// publishedVersion is empty for a program that was built from a checkout: Go records no hash of those.
+// publishedVersion returns the module version. It returns "" for a build from a checkout, for which Go records no
+// checksum.
 func publishedVersion() string {
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" {
 		return info.Main.Version

@@ -8,8 +8,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/internal/cli"
 )
 
-// newLog gives the station's log: a record a line, and on a terminal the traceback
-// of a script as people read it.
+// newLog returns the station's log handler. It writes one record per line, except that a terminal gets script
+// tracebacks on several lines.
 func newLog(w io.Writer) slog.Handler {
 	if cli.IsTerminal(w) {
 		w = broken{w}
@@ -17,7 +17,7 @@ func newLog(w io.Writer) slog.Handler {
 	return slog.NewTextHandler(w, nil)
 }
 
-// broken breaks the lines of texts, which slog has written as \n and \t.
+// broken expands the \n and \t escapes that slog writes in strings.
 type broken struct{ io.Writer }
 
 // Write implements io.Writer.

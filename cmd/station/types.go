@@ -14,11 +14,11 @@ import (
 	"github.com/dbbasic/station/framework/luahost"
 )
 
-// stubFolder has the description of what scripts get, below the folder that the editor opens.
+// stubFolder is the folder for the Lua API stub, relative to the editor's workspace.
 const stubFolder = ".station"
 
-// luarc are the settings of the Lua language server. The stub names all that
-// scripts get of Lua's own libraries, so those of the server are off.
+// luarc returns the settings for the Lua language server. They disable its built-in libraries, because the stub
+// declares the parts of the standard library that scripts can use.
 func luarc() ([]byte, error) {
 	builtin := map[string]string{}
 	for _, library := range []string{"basic", "bit", "bit32", "coroutine", "debug", "ffi", "io", "jit", "jit.profile", "jit.util",
@@ -30,7 +30,7 @@ func luarc() ([]byte, error) {
 		"runtime.version":     "Lua 5.1",
 		"runtime.builtin":     builtin,
 		"workspace.library":   []string{stubFolder},
-		"diagnostics.disable": []string{"lowercase-global"}, // actions, and the table object
+		"diagnostics.disable": []string{"lowercase-global"}, // scripts define actions and the table `object` as globals
 	}, "", "  ")
 	return append(b, '\n'), err
 }

@@ -1,5 +1,4 @@
-// Package cli has what all commands of the program share: how they are called, how they end
-// (cli.go), and how they print (output.go).
+// Package cli provides what all commands share: argument handling, exit codes and output formatting.
 package cli
 
 import (
@@ -19,28 +18,28 @@ const (
 	OK          = 0
 	Failed      = 1
 	Misused     = 2
-	Unreachable = 3 // no station answers
-	NotFound    = 4 // the station has no such thing
-	Refused     = 5 // the object answered with an error, or its script failed or does not load; or the cluster refuses the station
+	Unreachable = 3 // the station did not respond
+	NotFound    = 4 // the station has no such resource
+	Refused     = 5 // the object returned an error, its script failed or does not load, or the cluster rejected the station
 )
 
-// Error is an error with which the program exits with a certain code.
+// Error is an error with an exit code.
 type Error struct {
 	error
 	Code   int
-	Detail string // lines that people on a terminal see below it; may be empty
+	Detail string // optional lines printed below the message on a terminal
 }
 
-// Unwrap gives the error itself.
+// Unwrap returns the underlying error.
 func (e Error) Unwrap() error { return e.error }
 
-// Usage gives an error in how the program was called.
+// Usage returns an error with the exit code Misused.
 func Usage(format string, args ...any) error { return Exit(Misused, fmt.Errorf(format, args...)) }
 
-// Exit gives an error with which the program exits with a code.
+// Exit wraps err with an exit code.
 func Exit(code int, err error) Error { return Error{error: err, Code: code} }
 
-// ExitCode says how the program exits after a command that gave err.
+// ExitCode returns the exit code for a command that returned err.
 func ExitCode(err error) int {
 	if err == nil {
 		return OK
@@ -51,7 +50,7 @@ func ExitCode(err error) int {
 	return Failed
 }
 
-// PrintError prints an error, a line for each of its problems.
+// PrintError prints each line of err with the program's name as a prefix. err must not be nil.
 func PrintError(stderr io.Writer, err error) {
 	for line := range strings.Lines(err.Error()) {
 		fmt.Fprintln(stderr, "station:", Visible(strings.TrimRight(line, "\n"), "\t"))
@@ -61,15 +60,15 @@ func PrintError(stderr io.Writer, err error) {
 	}
 }
 
-// Group gives a command that only has other commands.
+// Group returns a command that only groups subcommands.
 func Group(name, short string, commands ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{Use: name, Short: short, Args: subcommand, RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() }}
 	cmd.AddCommand(commands...)
 	return cmd
 }
 
-// Command gives a command that has some of all flags: those whose names it is given, of which
-// NAME=VALUE has another default.
+// Command returns a command with a subset of the flags in all. flags lists their names, separated by spaces; NAME=VALUE
+// overrides a default.
 func Command(name string, all *pflag.FlagSet, flags string, run func(cmd *cobra.Command, args []string) error) *cobra.Command {
 	cmd := &cobra.Command{Use: name, RunE: run}
 	for flag := range strings.FieldsSeq(flags) {
@@ -77,14 +76,14 @@ func Command(name string, all *pflag.FlagSet, flags string, run func(cmd *cobra.
 		f := all.Lookup(flag)
 		if other {
 			f.DefValue = absent
-			_ = f.Value.Set(absent) // it stands in the program
+			_ = f.Value.Set(absent) // the value is a constant in the program
 		}
 		cmd.Flags().AddFlag(f)
 	}
 	return cmd
 }
 
-// subcommand refuses a word that is no command.
+// subcommand rejects an unknown subcommand and suggests similar ones.
 func subcommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -97,11 +96,11 @@ func subcommand(cmd *cobra.Command, args []string) error {
 	return Usage("there is no command %q%s (see %s --help)", args[0], meant, cmd.CommandPath())
 }
 
-// argument is one in the use line of a command, such as ID, [KEY=VALUE | KEY@FILE] or [PREFIX].
+// argument matches one argument in a usage line, such as ID, [KEY=VALUE | KEY@FILE] or [PREFIX].
 var argument = regexp.MustCompile(`\[[^]]*\]|[^ \[\].]+`)
 
-// CheckArgs has a command and those below it refuse other arguments than their use lines name, and
-// formats that there are not.
+// CheckArgs makes cmd and its subcommands validate the number of arguments against their usage lines, and reject
+// unknown output formats.
 func CheckArgs(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		CheckArgs(c)
@@ -135,19 +134,19 @@ func CheckArgs(cmd *cobra.Command) {
 	}
 }
 
-// Text gives the value of a flag that holds text. It is empty for a flag that cmd does not have.
+// Text returns the value of a string flag, or "" if cmd has no such flag.
 func Text(cmd *cobra.Command, flag string) string {
 	s, _ := cmd.Flags().GetString(flag)
 	return s
 }
 
-// Is reports whether a flag is set that is true or false. One that cmd does not have is not.
+// Is returns the value of a boolean flag, or false if cmd has no such flag.
 func Is(cmd *cobra.Command, flag string) bool {
 	b, _ := cmd.Flags().GetBool(flag)
 	return b
 }
 
-// Size is a number of bytes as people read it: 512 bytes, 9.5 KiB, 12.0 MiB.
+// Size formats a number of bytes, as in "512 bytes", "9.5 KiB" or "12.0 MiB".
 func Size(n int64) string {
 	if n < 1<<10 {
 		return fmt.Sprintf("%d bytes", n)
@@ -159,7 +158,7 @@ func Size(n int64) string {
 	return fmt.Sprintf("%.1f %ciB", size, "KMGT"[unit])
 }
 
-// Counted is a number with the words for one or for others.
+// Counted formats n followed by the singular or plural form.
 func Counted(n int, one, others string) string {
 	if n == 1 {
 		return "1 " + one

@@ -7,12 +7,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// manual has an entry for each command: how it is called, what it does in a line, more of that, and examples.
+// manual has an entry for each command: its usage line, a summary, a description and examples.
 //
 //go:embed manual.txt
 var manual string
 
-// Describe gives the commands below cmd what the manual says of them.
+// Describe sets the help texts of cmd's subcommands from the manual. It panics if an entry is missing.
 func Describe(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
 		if Describe(c); c.HasSubCommands() || c.Hidden {

@@ -19,14 +19,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage/text"
 )
 
-// The formats of a list: the flag -o.
+// Output formats for the -o flag.
 const (
 	Table = "table"
-	JSON  = "json" // what the station answers
+	JSON  = "json" // the station's response
 	TSV   = "tsv"  // with the escapes of package text
 )
 
-// Formats are all of them.
+// Formats lists all output formats.
 var Formats = []string{Table, JSON, TSV}
 
 // OutputFlag adds -o to the flags of a command that prints a list.
@@ -34,14 +34,14 @@ func OutputFlag(f *pflag.FlagSet) {
 	f.StringP("output", "o", Table, "`format` of the list: table, json or tsv")
 }
 
-// Rows prints a list as a table or, where -o says so, as tab-separated values.
+// Rows prints a list as a table or, with -o tsv, as tab-separated values.
 type Rows struct {
 	to  io.Writer
 	tsv bool
 	tab *tabwriter.Writer
 }
 
-// NewRows begins a list with its head.
+// NewRows starts a list with the given column headings.
 func NewRows(cmd *cobra.Command, head ...string) *Rows {
 	w := cmd.OutOrStdout()
 	r := &Rows{to: w, tsv: Text(cmd, "output") == TSV, tab: tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)}
@@ -54,7 +54,7 @@ func NewRows(cmd *cobra.Command, head ...string) *Rows {
 	return r
 }
 
-// Add prints a row. What its cells hold stays in them.
+// Add prints a row. It escapes the cells, so that their contents cannot break the layout.
 func (r *Rows) Add(cells ...string) {
 	for i, c := range cells {
 		if r.tsv {
@@ -76,7 +76,7 @@ func (r *Rows) Add(cells ...string) {
 // Flush prints the buffered rows.
 func (r *Rows) Flush() error { return r.tab.Flush() }
 
-// IsTerminal reports whether people read what is written to w.
+// IsTerminal reports whether w is a terminal.
 func IsTerminal(w any) bool {
 	if l, ok := w.(*ServiceLog); ok {
 		w = l.to
@@ -85,8 +85,7 @@ func IsTerminal(w any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// Visible writes out the characters that would control a terminal, or change the order in which
-// text is read, but those in keep. Bytes that are no UTF-8 are written out too.
+// Visible escapes invalid UTF-8, control characters and bidirectional formatting characters in s, except those in keep.
 func Visible(s, keep string) string {
 	var b strings.Builder
 	for len(s) > 0 {
@@ -104,8 +103,8 @@ func Visible(s, keep string) string {
 	return b.String()
 }
 
-// PrintText prints a text that others wrote: to a terminal so that it controls nothing there and
-// ends its line, else as it is.
+// PrintText prints untrusted text. On a terminal it escapes control characters and adds a missing final newline;
+// otherwise it copies the text unchanged.
 func PrintText(w io.Writer, r io.Reader) error {
 	if !IsTerminal(w) {
 		_, err := io.Copy(w, r)
@@ -123,7 +122,7 @@ func PrintText(w io.Writer, r io.Reader) error {
 	return err
 }
 
-// PrintJSON prints JSON: indented to a terminal, else as it is.
+// PrintJSON prints JSON. It indents the JSON on a terminal, and copies it unchanged otherwise.
 func PrintJSON(w io.Writer, r io.Reader) error {
 	if !IsTerminal(w) {
 		_, err := io.Copy(w, r)
@@ -140,15 +139,15 @@ func PrintJSON(w io.Writer, r io.Reader) error {
 	return PrintText(w, bytes.NewReader(all))
 }
 
-// Paint colours text where people read it and have not set NO_COLOR.
+// Paint colors text if its value is true.
 type Paint bool
 
-// Painting gives the Paint for what is written to w.
+// Painting returns the Paint for w. Color is enabled on a terminal, unless NO_COLOR is set or TERM is "dumb".
 func Painting(w io.Writer) Paint {
 	return Paint(IsTerminal(w) && os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb")
 }
 
-// Colours, as terminals number them.
+// ANSI color codes.
 const (
 	Red    = "31"
 	Green  = "32"
@@ -157,7 +156,7 @@ const (
 	Grey   = "90"
 )
 
-// In gives a text in a colour.
+// In returns s in the given color, or unchanged if color is disabled.
 func (p Paint) In(colour, s string) string {
 	if !p || colour == "" {
 		return s

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// Progress is a line on a terminal that says how much of something is done. Elsewhere nothing is printed.
+// Progress shows a progress line on a terminal. It prints nothing to other writers.
 type Progress struct {
 	label string
 	total int64 // 0 if unknown
 	done  int64
 
-	mu    sync.Mutex // since a request may be sent for a moment after its answer
-	to    io.Writer  // nil where there is no terminal, and behind the end
+	mu    sync.Mutex // a request body may still be read briefly after the response arrives
+	to    io.Writer  // nil if the writer is not a terminal, and after Clear
 	shown time.Time
 }
 
-// NewProgress begins with nothing done of total, which is 0 if nobody knows it.
+// NewProgress returns a Progress that counts up to total, which is 0 if unknown.
 func NewProgress(stderr io.Writer, label string, total int64) *Progress {
 	p := &Progress{label: Visible(label, ""), total: total}
 	if IsTerminal(stderr) {
@@ -27,13 +27,13 @@ func NewProgress(stderr io.Writer, label string, total int64) *Progress {
 	return p
 }
 
-// Write counts bytes that are done, for io.TeeReader.
+// Write adds len(b) to the progress. It is meant for io.TeeReader.
 func (p *Progress) Write(b []byte) (int, error) {
 	p.Set(p.done + int64(len(b)))
 	return len(b), nil
 }
 
-// Set says how much is done.
+// Set sets the amount that is done, and redraws the line at most every 100 ms.
 func (p *Progress) Set(done int64) {
 	p.done = done
 	p.mu.Lock()

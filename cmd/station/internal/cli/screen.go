@@ -8,13 +8,13 @@ import (
 	"golang.org/x/term"
 )
 
-// Screen is a text on a terminal that others replace. What stands above it stays.
+// Screen is a terminal region that is redrawn in place. The output above it is preserved.
 type Screen struct {
 	to    *os.File
-	lines int // of the text
+	lines int // height of the current text
 }
 
-// NewScreen gives an empty Screen; nil if w is no terminal.
+// NewScreen returns an empty Screen, or nil if w is not a terminal.
 func NewScreen(w any) *Screen {
 	if f, ok := w.(*os.File); ok && IsTerminal(f) {
 		return &Screen{to: f}
@@ -22,10 +22,11 @@ func NewScreen(w any) *Screen {
 	return nil
 }
 
-// Show replaces the text, and cuts off what the terminal has no room for.
+// Show replaces the text, truncating it to the size of the terminal.
 func (s *Screen) Show(text string) error {
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-	if width, height, err := term.GetSize(int(s.to.Fd())); err == nil && width > 0 && height > 1 { // else nobody knows it
+	// Do not truncate if the size is unknown.
+	if width, height, err := term.GetSize(int(s.to.Fd())); err == nil && width > 0 && height > 1 {
 		lines = lines[:min(len(lines), height-1)]
 		for i, line := range lines {
 			if runes := []rune(line); len(runes) > width {

@@ -13,33 +13,32 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Outlive makes a command go on whatever becomes of those who read what it prints. Any
-// other command ends quietly when its reader does, as in "station logs ID | head -1".
+// Outlive keeps a command running even if the reader of its output blocks or exits. Other commands exit quietly with
+// their reader, as in "station logs ID | head -1".
 func Outlive(cmd *cobra.Command) {
-	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // else a write to a closed pipe ends the process
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // otherwise a write to a closed pipe kills the process
 	root := cmd.Root()
 	root.SetOut(newServiceLog(root.OutOrStdout()))
 	root.SetErr(newServiceLog(root.ErrOrStderr()))
 }
 
-// lineTime is how long a line may wait for the reader of the log.
+// lineTime is how long Write waits for a line to be written.
 const lineTime = 200 * time.Millisecond
 
-// ServiceLog writes lines that nobody has to read. While the reader is stopped (Ctrl-S on
-// a terminal, SIGSTOP), or the disk is full, lines are left out: a call that logs
-// something must not wait for that.
+// ServiceLog is a lossy line writer. It drops lines while the reader is stopped (Ctrl-S on a terminal, SIGSTOP) or the
+// disk is full, so that logging never stalls a call.
 type ServiceLog struct {
 	to   io.Writer
 	busy chan struct{} // full while a line is being written
-	lost atomic.Int64  // lines that were left out since one was written
+	lost atomic.Int64  // lines dropped since the last successful write
 }
 
 func newServiceLog(to io.Writer) *ServiceLog {
 	return &ServiceLog{to: to, busy: make(chan struct{}, 1)}
 }
 
-// Write implements io.Writer. It takes one line, and reports no error: there is nobody to
-// tell it to.
+// Write implements io.Writer. It expects one line per call, and never returns an error, because there is nowhere to
+// report it.
 func (l *ServiceLog) Write(line []byte) (int, error) {
 	select {
 	case l.busy <- struct{}{}:
@@ -47,7 +46,7 @@ func (l *ServiceLog) Write(line []byte) (int, error) {
 		l.lost.Add(1)
 		return len(line), nil
 	}
-	var out bytes.Buffer // the caller may change line when this has returned
+	var out bytes.Buffer // a copy, because the caller may reuse line after Write returns
 	lost := l.lost.Swap(0)
 	if lost > 0 {
 		slog.New(slog.NewTextHandler(&out, nil)).Warn("lines of this log were left out, since they could not be written", "lines", lost)

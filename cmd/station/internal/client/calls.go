@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// printCalls lists the last calls of an object, or shows those with one request id whole.
+// printCalls lists an object's recent calls or, given a request ID, shows the matching calls in full.
 func printCalls(c *call) error {
 	var parameters []string
 	if c.is("errors") {

@@ -1,5 +1,5 @@
-// Package client has the commands that ask a running station, over its HTTP API alone. client.go
-// sends and reads; command.go says what a command is; the other files are the commands by subject.
+// Package client implements the commands that talk to a running station, using only its HTTP API. client.go sends
+// requests, command.go defines the command type, and the other files hold the commands by topic.
 package client
 
 import (
@@ -26,35 +26,35 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// URLVariable names the station that commands ask.
+// URLVariable is the environment variable that holds the station's address.
 const URLVariable = "STATION_URL"
 
-// answerTime is how long a station may take to begin an answer. A call of an object has 5 s.
+// answerTime is the timeout for a station's response headers. For comparison, a call to an object may take 5 s.
 const answerTime = time.Minute
 
-// Locate says where the station answers that runs on the data folder of the settings,
-// http://HOST:PORT or unix:PATH, and which file says that.
+// Locate returns the address of the station that runs on the configured data folder, as http://HOST:PORT or unix:PATH,
+// and the file that it read the address from.
 type Locate func(cmd *cobra.Command) (at, from string, err error)
 
-// Flags adds --url, which names the station that a command asks.
+// Flags adds the --url flag, which selects the station.
 func Flags(f *pflag.FlagSet) {
-	f.String("url", "", "address of the station, http://HOST:PORT or unix:PATH (default $"+URLVariable+", else the station that runs on your data folder)")
+	f.String("url", "",
+		"address of the station, http://HOST:PORT or unix:PATH (default $"+URLVariable+", else the station that runs on your data folder)")
 }
 
-// call is one call of a command, and the station that it asks.
+// call is one invocation of a command, with its connection to the station.
 type call struct {
 	*cobra.Command
 	args   []string
 	object string // API path of the object that the first argument names
 
 	http *http.Client
-	base string // what stands before the path of a request
-	at   string // the address, as messages name it
-	from string // who gave it: "--url", "data/address"
+	base string // URL prefix for request paths
+	at   string // the address as shown in messages
+	from string // where the address came from, such as "--url" or "data/address"
 }
 
-// newCall gives a call that asks the station where --url says, else STATION_URL, else the one that
-// own finds.
+// newCall returns a call to the station at --url, else at $STATION_URL, else at the address that own finds.
 func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	at, from := cli.Text(cmd, "url"), "--url"
 	if at == "" {
@@ -68,7 +68,7 @@ func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	}
 	wire := http.DefaultTransport.(*http.Transport).Clone()
 	wire.ResponseHeaderTimeout = answerTime
-	wire.ExpectContinueTimeout = answerTime // a station always says whether it takes a body
+	wire.ExpectContinueTimeout = answerTime // a station always accepts or rejects a body explicitly
 	wire.DisableCompression = true
 	c := &call{Command: cmd, args: args, from: from, http: &http.Client{
 		Transport:     wire,
@@ -87,7 +87,8 @@ func newCall(cmd *cobra.Command, args []string, own Locate) (*call, error) {
 	}
 	u, err := url.Parse(at)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.RawQuery != "" || u.Fragment != "" {
-		return nil, cli.Usage("%s is no address of a station: write it as http://127.0.0.1:8001 or unix:PATH", from) // what it is may hold a password
+		// Do not quote the address: it may contain a password.
+		return nil, cli.Usage("%s is no address of a station: write it as http://127.0.0.1:8001 or unix:PATH", from)
 	}
 	c.base, c.at = strings.TrimSuffix(u.String(), "/"), u.Redacted()
 	return c, nil
@@ -104,7 +105,7 @@ func objectPath(arg string) (string, error) {
 	return objectsPath + "/" + arg, nil
 }
 
-// query adds parameters to a path. They come as name and value in turn.
+// query appends query parameters to a path. params alternates names and values.
 func query(path string, params ...string) string {
 	for i := 0; i < len(params); i += 2 {
 		sep := "&"
@@ -116,28 +117,28 @@ func query(path string, params ...string) string {
 	return path
 }
 
-// request is what is asked of a station. GET is the default method.
+// request is a request to a station. The default method is GET.
 type request struct {
 	method string
-	site   string // the object whose website has the path; empty for the station's own paths
-	path   string // may hold a query; its variable parts are escaped
+	site   string // the object whose site is requested; empty for the station's own paths
+	path   string // escaped, and may include a query
 	header http.Header
-	json   any           // the body, for encoding/json; nil for none
-	body   io.Reader     // instead of json; it is sent as it is read
-	size   int64         // of body, by which a station refuses at once what is too large; 0 if unknown
-	sent   *cli.Progress // of body, which ends before the answer is printed; nil for none
+	json   any           // the body, to be encoded as JSON; nil for none
+	body   io.Reader     // a streamed body, instead of json
+	size   int64         // length of body, so that the station can reject it early; 0 if unknown
+	sent   *cli.Progress // upload progress, cleared before the response is printed; may be nil
 }
 
-// ask asks for what is at a path, and decodes the answer.
+// ask sends a GET request and decodes the JSON response.
 func (c *call) ask(path string, answer any) error { return c.do(request{path: path}, answer) }
 
-// do sends a request and decodes its answer, which is JSON.
+// do sends a request and decodes the JSON response.
 func (c *call) do(r request, answer any) error {
 	resp, err := c.open(r)
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	raw, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return c.unreachable(err)
@@ -148,13 +149,14 @@ func (c *call) do(r request, answer any) error {
 	return nil
 }
 
-// open sends a request and gives an answer that is no error; its Body is to be closed.
+// open sends a request and returns the response if its status is 2xx, and an error otherwise. The caller must close the
+// body.
 func (c *call) open(r request) (*http.Response, error) {
 	resp, err := c.send(r)
 	if err != nil || resp.StatusCode >= 200 && resp.StatusCode <= 299 {
 		return resp, err
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	raw, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return nil, c.unreachable(err)
@@ -162,7 +164,7 @@ func (c *call) open(r request) (*http.Response, error) {
 	return nil, c.refusal(resp, raw)
 }
 
-// send sends a request and gives the answer, whatever its status.
+// send sends a request and returns the response regardless of its status.
 func (c *call) send(r request) (*http.Response, error) {
 	header := r.header.Clone()
 	if header == nil {
@@ -197,24 +199,25 @@ func (c *call) send(r request) (*http.Response, error) {
 	return resp, nil
 }
 
-// unreachable says that no station has answered, or not to the end.
+// unreachable returns the error for a missing or incomplete response.
 func (c *call) unreachable(err error) error {
 	if c.Context().Err() != nil { // an interrupt
 		return c.Context().Err()
 	}
-	if file, ok := errors.AsType[*fs.PathError](err); ok { // the body could not be read, so that the station keeps nothing of it
+	if file, ok := errors.AsType[*fs.PathError](err); ok { // reading the request body failed, so the station discards it
 		return file
 	}
 	if wrong, ok := errors.AsType[cli.Error](err); ok { // as above
 		return wrong
 	}
 	if e, ok := errors.AsType[*url.Error](err); ok {
-		err = e.Err // the rest says the address again
+		err = e.Err // the wrapper repeats the address
 	}
-	return cli.Exit(cli.Unreachable, fmt.Errorf("no station answers at %s (from %s; is it running? --url names another): %w", c.at, c.from, err))
+	return cli.Exit(cli.Unreachable,
+		fmt.Errorf("no station answers at %s (from %s; is it running? --url names another): %w", c.at, c.from, err))
 }
 
-// noStation is an answer that no station gives.
+// noStation returns the error for a response that a station would never send.
 func (c *call) noStation(format string, args ...any) error {
 	return cli.Exit(cli.Unreachable, fmt.Errorf("%s does not answer like a station: "+format, append([]any{c.at}, args...)...))
 }
@@ -222,10 +225,10 @@ func (c *call) noStation(format string, args ...any) error {
 // failure is an error response from a station.
 type failure struct {
 	body apitypes.Error
-	http int // status
+	http int // the HTTP status
 }
 
-// Error is the sentence, with the script's line where that does not name one.
+// Error returns the message, prefixed with the script's line number unless it already contains it.
 func (f *failure) Error() string {
 	if f.body.Line > 0 && !strings.Contains(f.body.Message, fmt.Sprintf(":%d:", f.body.Line)) {
 		return fmt.Sprintf("line %d: %s", f.body.Line, f.body.Message)
@@ -233,7 +236,7 @@ func (f *failure) Error() string {
 	return f.body.Message
 }
 
-// refusal is the error that a station has answered with.
+// refusal converts an error response into an error with an exit code.
 func (c *call) refusal(resp *http.Response, raw []byte) error {
 	f := &failure{http: resp.StatusCode}
 	if err := json.Unmarshal(raw, &f.body); err != nil || f.body.Message == "" {
@@ -244,7 +247,7 @@ func (c *call) refusal(resp *http.Response, raw []byte) error {
 	return e
 }
 
-// exitCode gives that of a command whose answer is an error.
+// exitCode returns the exit code for an error response.
 func exitCode(resp *http.Response) int {
 	switch {
 	case fromObject(resp):
@@ -255,6 +258,6 @@ func exitCode(resp *http.Response) int {
 	return cli.Failed
 }
 
-// fromObject reports whether the object is to blame for an error: its script refused, failed, met a
-// limit or does not load. A script chooses the status and the code of its errors, so that these do not tell.
+// fromObject reports whether an error came from the object: its script refused the call, failed, hit a limit or does
+// not load. The status and code cannot show this, because a script can choose them.
 func fromObject(resp *http.Response) bool { return resp.Header.Get("X-Error-From") == "object" }

@@ -85,7 +85,8 @@ func foundCluster(c *call) error {
 	if err != nil {
 		return err
 	}
-	fmt.Fprintf(c.OutOrStdout(), "%s is the first station of a cluster. Others join at %s: on another machine, run\n\n  station serve --join %[2]s --join-token %s\n",
+	fmt.Fprintf(c.OutOrStdout(),
+		"%s is the first station of a cluster. Others join at %s: on another machine, run\n\n  station serve --join %[2]s --join-token %s\n",
 		cli.Visible(string(first.StationID), ""), cli.Visible(first.ClusterAddress, ""), token)
 	return nil
 }
@@ -93,17 +94,18 @@ func foundCluster(c *call) error {
 // memberTime is how long a station may take to start again as a member of a cluster.
 const memberTime = time.Minute
 
-// awaitMember waits until the station answers as a member of a cluster that decides, and gives
-// what it says of itself. It starts again meanwhile, so that requests may fail.
+// awaitMember waits until the station is the leader of a cluster, and returns its entry in the member list. It ignores
+// failed requests, because the station is restarting.
 func (c *call) awaitMember() (apitypes.Station, error) {
 	before := c.Context()
 	defer c.SetContext(before)
-	ctx, cancel := context.WithTimeoutCause(before, memberTime, fmt.Errorf("the station has not become a member of the cluster within %v; its log says why", memberTime))
+	ctx, cancel := context.WithTimeoutCause(before, memberTime,
+		fmt.Errorf("the station has not become a member of the cluster within %v; its log says why", memberTime))
 	defer cancel()
 	c.SetContext(ctx)
 	for {
 		var all apitypes.StationList
-		_ = c.ask("/api/cluster/stations", &all) // it has no stations then
+		_ = c.ask("/api/cluster/stations", &all) // on error the list is empty
 		for _, m := range all.Stations {
 			if m.StationID == all.StationID && m.IsLeader && m.ClusterAddress != "" {
 				return m, nil
@@ -115,7 +117,7 @@ func (c *call) awaitMember() (apitypes.Station, error) {
 	}
 }
 
-// pause waits, and gives an error after an interrupt.
+// pause sleeps for d. It returns an error if the command is interrupted.
 func (c *call) pause(d time.Duration) error {
 	select {
 	case <-c.Context().Done():
@@ -125,7 +127,7 @@ func (c *call) pause(d time.Duration) error {
 	}
 }
 
-// joinToken asks for the secret with which stations join.
+// joinToken requests the secret that stations need to join the cluster.
 func (c *call) joinToken() (string, error) {
 	var answer apitypes.JoinToken
 	err := c.ask("/api/cluster/token", &answer)
@@ -164,7 +166,7 @@ func drain(c *call) error {
 	return nil
 }
 
-// awaitDrained waits until other stations run all objects that a station had, and shows how many do.
+// awaitDrained waits until all of a station's objects run on other stations, and shows the progress.
 func (c *call) awaitDrained(station id.Station) error {
 	var moved *cli.Progress
 	for first := 0; ; {
@@ -174,7 +176,7 @@ func (c *call) awaitDrained(station id.Station) error {
 		}
 		left, undone := 0, false
 		for _, m := range all.Stations {
-			left += m.TakingOver // they need this station's copy until they run
+			left += m.TakingOver // these objects need this station's replica until they run
 			if m.StationID == station {
 				left, undone = left+m.Homes, !m.IsDrained
 			}

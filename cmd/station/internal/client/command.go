@@ -20,15 +20,16 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// command is a command that asks a running station. To add one, write a row into the table of its
-// subject, and describe it in cli/manual.txt.
+// command is a command that talks to a running station. To add one, add a row to the table for its topic and describe
+// it in cli/manual.txt.
 type command struct {
 	name  string
-	flags string // as cli.Command takes them
+	flags string // in the format of cli.Command
 	run   func(*call) error
 }
 
-// Commands gives the commands that ask a running station. own finds it where nobody names one.
+// Commands returns the commands that talk to a running station. They use own to find the station if no address is
+// given.
 func Commands(own Locate) []*cobra.Command {
 	return append(build(own, slices.Concat(objectCommands, memberCommands)),
 		cli.Group("jobs", "See what objects do by themselves, and steer it", build(own, jobCommands)...),
@@ -58,7 +59,7 @@ func build(own Locate, table []command) (commands []*cobra.Command) {
 	return commands
 }
 
-// flags are all that the tables name.
+// flags returns all flags that the command tables refer to.
 func flags() *pflag.FlagSet {
 	f := pflag.NewFlagSet("", pflag.ContinueOnError)
 	Flags(f)
@@ -100,8 +101,8 @@ func flags() *pflag.FlagSet {
 	return f
 }
 
-// completeID completes the first argument where that is the id of an object, from the running station.
-// Whoever has pressed the tab key waits for half a second at most.
+// completeID returns a shell completion function for an object ID in the first argument. It queries the running station
+// with a timeout of half a second.
 func completeID(own Locate) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, begun string) (ids []cobra.Completion, _ cobra.ShellCompDirective) {
 		if len(args) > 0 || !idFirst.MatchString(cmd.Use) {
@@ -112,10 +113,10 @@ func completeID(own Locate) cobra.CompletionFunc {
 		cmd.SetContext(ctx)
 		var found apitypes.ObjectList
 		if c, err := newCall(cmd, args, own); err == nil {
-			_ = c.ask(query(objectsPath, "limit", "1000", "prefix", begun), &found) // without an answer there are none
+			_ = c.ask(query(objectsPath, "limit", "1000", "prefix", begun), &found) // on error there are no completions
 		}
 		for _, o := range found.Objects {
-			if _, err := id.ParseObject(string(o.ObjectID)); err == nil { // a shell acts on other characters
+			if _, err := id.ParseObject(string(o.ObjectID)); err == nil { // other characters could be special to the shell
 				ids = append(ids, string(o.ObjectID))
 			}
 		}
@@ -123,10 +124,10 @@ func completeID(own Locate) cobra.CompletionFunc {
 	}
 }
 
-// idFirst matches the use line of a command whose first argument is the id of an object.
+// idFirst matches the usage line of a command whose first argument is an object ID.
 var idFirst = regexp.MustCompile(`^\S+ \[?(ID|OBJECT)\b`)
 
-// arg gives an argument, empty where it is missing.
+// arg returns argument i, or "" if it is missing.
 func (c *call) arg(i int) string {
 	if i < len(c.args) {
 		return c.args[i]
@@ -134,29 +135,29 @@ func (c *call) arg(i int) string {
 	return ""
 }
 
-// text gives the value of a flag that holds text.
+// text returns the value of a string flag.
 func (c *call) text(flag string) string { return cli.Text(c.Command, flag) }
 
-// limit gives the value of --limit.
+// limit returns the value of --limit.
 func (c *call) limit() int {
 	n, _ := c.Flags().GetUint16("limit")
 	return int(n)
 }
 
-// is reports whether a flag is there.
+// is returns the value of a boolean flag.
 func (c *call) is(flag string) bool { return cli.Is(c.Command, flag) }
 
-// show prints what the station answers at a path, which is JSON.
+// show prints the JSON response to a GET of path.
 func (c *call) show(path string) error {
 	resp, err := c.open(request{path: path})
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	return cli.PrintJSON(c.OutOrStdout(), resp.Body)
 }
 
-// change sends a request that changes something, and prints what the station says.
+// change sends a request that changes something, and prints the station's confirmation.
 func (c *call) change(label string, r request) error {
 	var done apitypes.RolledBack // other confirmations fill in only the message
 	if hash := c.text("if-match"); hash != "" {
@@ -175,12 +176,13 @@ func (c *call) change(label string, r request) error {
 	return nil
 }
 
-// post is change for what takes JSON at a path.
+// post calls change with a JSON POST.
 func (c *call) post(label, path string, fields any) error {
 	return c.change(label, request{method: http.MethodPost, path: path, json: fields})
 }
 
-// confirm asks on a terminal whether to go on, unless --yes says so. Any other answer than yes is an error.
+// confirm asks the user for confirmation on the terminal, unless --yes is set. It returns an error for any answer but
+// yes.
 func (c *call) confirm(question string) error {
 	if c.is("yes") {
 		return nil
@@ -193,12 +195,12 @@ func (c *call) confirm(question string) error {
 
 var errNothingChanged = errors.New("nothing was changed")
 
-// agree asks a question. An interrupt and the end of the input are no yes.
+// agree asks a yes-or-no question. An interrupt or EOF counts as no.
 func agree(ctx context.Context, in io.Reader, out io.Writer, question string) error {
 	fmt.Fprint(out, question, " [y/N] ")
 	answers := make(chan string, 1)
-	go func() { // which nobody can interrupt as it reads
-		line, _ := bufio.NewReader(in).ReadString('\n') // without its end there is no answer
+	go func() { // the read cannot be interrupted
+		line, _ := bufio.NewReader(in).ReadString('\n') // a line without a newline is not an answer
 		answers <- strings.ToLower(line)
 	}()
 	line := ""
@@ -207,7 +209,7 @@ func agree(ctx context.Context, in io.Reader, out io.Writer, question string) er
 	case line = <-answers:
 	}
 	if ctx.Err() != nil || !strings.HasSuffix(line, "\n") {
-		fmt.Fprintln(out) // the cursor is still behind the question
+		fmt.Fprintln(out) // end the prompt's line
 		return errNothingChanged
 	}
 	if said := strings.TrimSpace(line); said == "y" || said == "yes" {

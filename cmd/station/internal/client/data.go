@@ -48,7 +48,7 @@ var filesCommands = []command{
 	}},
 }
 
-// key gives the path of a key of an object's state.
+// key returns the API path of the state key in the second argument.
 func (c *call) key() string { return query(c.object+"/state", "key", c.arg(1)) }
 
 // file returns the API path of one of the object's files.
@@ -121,7 +121,8 @@ func putFolder(c *call) error {
 	}
 	err := c.putTar(query(c.object+"/files", "prefix", folder), header, folder, c.arg(1))
 	if f, ok := errors.AsType[*failure](err); ok && f.http == http.StatusPreconditionFailed && !c.is("force") {
-		return fmt.Errorf("%s has files in %q already: replace them with --force, or name another folder", c.arg(0), cli.Visible(folder, ""))
+		return fmt.Errorf("%s has files in %q already: replace them with --force, or name another folder",
+			c.arg(0), cli.Visible(folder, ""))
 	}
 	return err
 }
@@ -142,18 +143,18 @@ func exportObject(c *call) error {
 	return nil
 }
 
-// contents says how large an archive is, and what it has.
+// contents describes the size and contents of an archive.
 func contents(file string) (string, error) {
 	f, err := os.Open(file)
 	if err != nil {
 		return "", err
 	}
-	defer f.Close() //nolint:errcheck // it was only read
+	defer f.Close() //nolint:errcheck // read-only
 	info, err := f.Stat()
 	if err != nil {
 		return "", err
 	}
-	count := map[string]int{} // parts by their folders, but for tables
+	count := map[string]int{} // entries per folder, excluding TSV files
 	for parts := tar.NewReader(f); ; {
 		h, err := parts.Next()
 		if errors.Is(err, io.EOF) {
@@ -177,8 +178,8 @@ func contents(file string) (string, error) {
 	return says, nil
 }
 
-// Import makes an object of a running station of a file that "station export" has written. It is
-// called as the file is, where as is empty.
+// Import creates an object on a running station from a file that "station export" wrote. If as is empty, the object is
+// named after the file.
 func Import(cmd *cobra.Command, own Locate, file, as string) error {
 	if file == "-" && as == "" {
 		return cli.Usage("the standard input has no name: say with --as what to call the object (see %s --help)", cmd.CommandPath())

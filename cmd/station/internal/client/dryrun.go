@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/id"
 )
 
-// tryObject makes a call that changes nothing, and shows what it would have changed.
+// tryObject runs a dry run and prints what it would have changed.
 func tryObject(c *call) error {
 	if job := c.text("job"); job != "" {
 		if len(c.args) > 1 || c.is("visitor") || c.Flags().Changed("data") {
@@ -43,7 +43,7 @@ func tryObject(c *call) error {
 	return c.try(&apitypes.DryRunRequest{ObjectRequest: sent})
 }
 
-// replayCall makes one of the last calls again: as a try, or for real.
+// replayCall replays a recorded call, as a dry run or, with --live, for real.
 func replayCall(c *call) error {
 	if !c.is("live") {
 		if c.is("force") {
@@ -91,7 +91,7 @@ func (c *call) try(sent *apitypes.DryRunRequest) (err error) {
 	return c.printChanges(&t)
 }
 
-// answer gives what the station answers. With -o json it prints that instead.
+// answer decodes the response to r into result. With -o json it prints the response instead.
 func (c *call) answer(r request, result any) error {
 	if c.text("output") != cli.JSON {
 		return c.do(r, result)
@@ -100,7 +100,7 @@ func (c *call) answer(r request, result any) error {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	return cli.PrintJSON(c.OutOrStdout(), resp.Body)
 }
 

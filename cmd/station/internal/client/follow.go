@@ -15,22 +15,22 @@ import (
 )
 
 const (
-	followPause = time.Second // before a station is asked again that went away
-	maxEvent    = 16 << 20    // bytes of a line of a stream
+	followPause = time.Second // delay before reconnecting to a station
+	maxEvent    = 16 << 20    // maximum length of a line in the stream, in bytes
 )
 
-// follower prints log entries as they are written. The stream of changes has the new ones. The log has those from before, and
-// those that were written while the stream was broken off.
+// follower prints log entries as they are written. It reads new entries from the change stream, and fetches older ones,
+// and those missed during a disconnect, from the log.
 type follower struct {
 	*call
 	out     *entries
 	log     string  // path of the log, with the filters
-	object  string  // whose log it is; empty for all
-	changes request // the stream, from where it was broken off
-	began   string  // the time of the station when the stream began; empty before
+	object  string  // the object whose log is followed; empty for all objects
+	changes request // resumes the stream after the last event
+	began   string  // the station's time when the stream first started; empty until then
 }
 
-// follow prints a log as it is written, until the context ends, which is no error.
+// follow prints a log as it is written. It returns nil when the command is interrupted.
 func (c *call) follow(path string, filters []string, out *entries) error {
 	switch {
 	case c.text("until") != "":
@@ -44,7 +44,12 @@ func (c *call) follow(path string, filters []string, out *entries) error {
 		}
 	}
 	out.seen = new(seen)
-	f := follower{call: c, out: out, log: query(path, filters...), changes: request{path: query("/api/changes", "logs", "true"), header: http.Header{}}}
+	f := follower{
+		call:    c,
+		out:     out,
+		log:     query(path, filters...),
+		changes: request{path: query("/api/changes", "logs", "true"), header: http.Header{}},
+	}
 	f.changes.path = query(f.changes.path, filters...)
 	if path != allLogs {
 		f.object, _, _ = strings.Cut(c.arg(0), "@")
@@ -54,7 +59,7 @@ func (c *call) follow(path string, filters []string, out *entries) error {
 		heard, err := f.stream()
 		begun = begun || heard
 		if c.Context().Err() != nil {
-			return nil //nolint:nilerr // an interrupt is the end that was asked for
+			return nil //nolint:nilerr // an interrupt is the normal way to stop
 		}
 		if !begun || !passing(err) {
 			return err
@@ -62,11 +67,11 @@ func (c *call) follow(path string, filters []string, out *entries) error {
 		if heard {
 			fmt.Fprintln(c.ErrOrStderr(), "station: the station is away, and is waited for")
 		}
-		_ = c.pause(followPause) // the next request says whether it was interrupted
+		_ = c.pause(followPause) // the next request detects an interrupt
 	}
 }
 
-// passing reports whether a stream that ended so can go on later.
+// passing reports whether err is transient, so that the request can be retried.
 func passing(err error) bool {
 	if f, ok := errors.AsType[*failure](err); ok {
 		return f.body.Code == "stopping" || f.http == http.StatusServiceUnavailable ||
@@ -75,13 +80,14 @@ func passing(err error) bool {
 	return cli.ExitCode(err) == cli.Unreachable
 }
 
-// stream prints entries until the stream ends. The next one goes on behind them. heard says that this one had begun.
+// stream prints entries until the stream ends, and records the position for the next call. heard reports whether the
+// stream was opened.
 func (f *follower) stream() (heard bool, err error) {
 	resp, err := f.open(f.changes)
 	if err != nil {
 		return false, err
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	lines := bufio.NewScanner(resp.Body)
 	lines.Buffer(nil, maxEvent)
 	event := map[string]string{}
@@ -107,7 +113,7 @@ func (f *follower) stream() (heard bool, err error) {
 	return true, f.unreachable(err)
 }
 
-// hear prints the entries of an event, and before them those that the stream lacks.
+// hear prints the log entries of an event. After a reset it first fetches the missed entries.
 func (f *follower) hear(data string) error {
 	var event apitypes.ChangeEvent
 	if err := json.Unmarshal([]byte(data), &event); err != nil {
@@ -134,7 +140,8 @@ func (f *follower) hear(data string) error {
 	return nil
 }
 
-// catchUp prints what the log has: at the beginning the entries that the flags ask for, later those since a time.
+// catchUp prints entries from the log. The first call prints those that the flags select; later calls print those since
+// the given time.
 func (f *follower) catchUp(since string) error {
 	if f.began != "" {
 		return f.logs(query(f.log, "since", max(since, f.began)), f.out)
@@ -150,7 +157,7 @@ func (f *follower) catchUp(since string) error {
 	return f.Flags().Set("limit", "0")
 }
 
-// ended gives the error of an event that ends a stream, such as that the station stops.
+// ended returns the error in a stream's final event, for example that the station is stopping.
 func ended(data string) error {
 	e := &failure{}
 	if err := json.Unmarshal([]byte(data), &e.body); err != nil {
@@ -159,13 +166,13 @@ func ended(data string) error {
 	return cli.Exit(cli.NotFound, e)
 }
 
-// seen knows the last entries that were printed, so that none is printed twice.
+// seen remembers the most recently printed entries, to suppress duplicates.
 type seen struct{ before, now map[string]bool }
 
-// remembered is how many entries seen knows at least, once there were as many.
+// remembered is the number of entries in each of seen's two generations.
 const remembered = 100_000
 
-// add reports whether an entry is new.
+// add records an entry and reports whether it is new.
 func (s *seen) add(entry string) bool {
 	if s.before[entry] || s.now[entry] {
 		return false

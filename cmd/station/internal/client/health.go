@@ -12,7 +12,7 @@ import (
 
 const summaryPath = "/health/summary"
 
-// errUnhealthy has no message: what is printed says all.
+// errUnhealthy has no message, because the printed summary explains the failure.
 var errUnhealthy = errors.New("")
 
 // printHealth prints the health summary. It fails if there are problems, so that scripts can react.

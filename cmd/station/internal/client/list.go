@@ -15,21 +15,21 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// object is one of JSON whose values are as they were sent.
+// object is a JSON object with undecoded values.
 type object = map[string]json.RawMessage
 
-// page is a part of a list.
+// page is one page of a list.
 type page struct {
-	answer json.RawMessage   // as the station sent it
-	rows   []json.RawMessage // elements of the list; a member of an object is one with its "key" and "value"
+	answer json.RawMessage   // the raw response
+	rows   []json.RawMessage // the list's items; a member of a JSON object becomes an item with "key" and "value"
 }
 
-// pageSize is how many elements are asked for at once of what has a --limit: versions, and entries of a log,
-// which have up to 64 KiB. The station gives other lists whole.
+// pageSize is the page size for commands with a --limit flag. They list versions, or log entries of up to 64 KiB each.
+// The station returns other lists whole.
 const pageSize = 500
 
-// pages asks for a list page by page, until it has --limit of it or, for 0, all. name is that of the list
-// in the answer.
+// pages iterates over the pages of a list until it has --limit items, or all items if the limit is 0. name is the
+// list's field in the response.
 func (c *call) pages(path, name string) iter.Seq2[page, error] {
 	return func(yield func(page, error) bool) {
 		limit, cursor := c.limit(), ""
@@ -82,13 +82,13 @@ func rows(list json.RawMessage) (all []json.RawMessage, err error) {
 	return all, err
 }
 
-// encoded gives a value as JSON, with < and & as they are.
+// encoded returns v as JSON without HTML escaping.
 func encoded(v any) json.RawMessage {
 	text, _ := apitypes.Marshal(v) // strings and values that were decoded from JSON always encode
 	return bytes.TrimSpace(text)
 }
 
-// whole gives all pages of a list as one: the last answer, with the elements of all.
+// whole merges all pages of a list into one: the last response, with the items of all pages.
 func (c *call) whole(path, name string) (all page, err error) {
 	pages := 0
 	for p, err := range c.pages(path, name) {
@@ -99,14 +99,14 @@ func (c *call) whole(path, name string) (all page, err error) {
 	}
 	if pages > 1 {
 		var answer object
-		_ = json.Unmarshal(all.answer, &answer) // page has read it before
+		_ = json.Unmarshal(all.answer, &answer) // page has already decoded it
 		answer[name], answer["count"] = encoded(all.rows), encoded(len(all.rows))
 		all.answer = encoded(answer)
 	}
 	return all, nil
 }
 
-// list prints a list.
+// list fetches and prints a list.
 func (c *call) list(path, name, columns string) error {
 	all, err := c.whole(path, name)
 	if err != nil {
@@ -115,8 +115,8 @@ func (c *call) list(path, name, columns string) error {
 	return c.printList(all, columns)
 }
 
-// printList prints a list: as JSON what the station answers. Its columns are members of the elements, or
-// NAME=MEMBER.
+// printList prints a list, or with -o json the station's response. columns is a space-separated list of field names,
+// each optionally written as HEADING=FIELD.
 func (c *call) printList(all page, columns string) error {
 	if c.text("output") == cli.JSON {
 		return cli.PrintJSON(c.OutOrStdout(), bytes.NewReader(append(all.answer, '\n')))
@@ -139,7 +139,7 @@ func (c *call) printList(all page, columns string) error {
 	return r.Flush()
 }
 
-// cells shows members of an object.
+// cells formats the named fields of o.
 func cells(o object, names ...string) []string {
 	shown := make([]string, len(names))
 	for i, name := range names {
@@ -148,7 +148,7 @@ func cells(o object, names ...string) []string {
 	return shown
 }
 
-// cell shows a value. That of a state is JSON, whatever it is.
+// cell formats a field for a table. A state value is always shown as JSON.
 func cell(name string, value json.RawMessage) string {
 	var s string
 	switch {
@@ -165,7 +165,7 @@ func cell(name string, value json.RawMessage) string {
 	return string(value)
 }
 
-// long shows a number of seconds as people say it: 12ms, 3.4s, 2m5s.
+// long formats a number of seconds as a duration, such as 12ms, 3.4s or 2m5s.
 func long(value json.RawMessage) string {
 	var seconds float64
 	if json.Unmarshal(value, &seconds) != nil {

@@ -52,7 +52,8 @@ func printLogs(c *call) (err error) {
 	return c.logs(query(path, filters...), out)
 }
 
-// moment gives the time that was so long ago, such as 90m, 12h or 7d. Other texts are the station's to read.
+// moment converts an age such as 90m, 12h or 7d to a timestamp. It returns any other text unchanged, for the station to
+// parse.
 func moment(ago string) string {
 	long := ago
 	if days, ok := strings.CutSuffix(ago, "d"); ok {
@@ -67,7 +68,8 @@ func moment(ago string) string {
 	return time.Now().Add(-d).UTC().Format(time.RFC3339Nano)
 }
 
-// logs prints a log: all of it as it comes, or the newest entries turned round.
+// logs prints a log, oldest entry first. Without a limit it prints each page as it arrives; otherwise it collects the
+// newest entries first.
 func (c *call) logs(path string, out *entries) error {
 	order := "desc"
 	if c.limit() == 0 {
@@ -90,12 +92,12 @@ func (c *call) logs(path string, out *entries) error {
 	return out.printAll(newest)
 }
 
-// entries prints entries of a log as they come.
+// entries prints log entries.
 type entries struct {
 	*call
-	columns []string  // the members that the station gives; the others are fields of the script
-	rows    *cli.Rows // nil unless they are tab-separated values
-	seen    *seen     // entries that are not printed again; nil to print all
+	columns []string  // the built-in fields; all others were logged by the script
+	rows    *cli.Rows // nil unless the format is TSV
+	seen    *seen     // suppresses duplicates; nil to print all entries
 	cli.Paint
 }
 
@@ -112,7 +114,7 @@ func newEntries(c *call, all bool) *entries {
 
 var levelColours = map[string]string{"DEBUG": cli.Grey, "WARNING": cli.Yellow, "ERROR": cli.Red, "CRITICAL": cli.Red}
 
-// printAll prints entries of which the last is the oldest.
+// printAll prints a newest-first list of entries in chronological order.
 func (p *entries) printAll(list []json.RawMessage) error {
 	for _, e := range slices.Backward(list) {
 		if err := p.print(e); err != nil {
@@ -144,7 +146,8 @@ func (p *entries) print(raw json.RawMessage) error {
 		p.rows.Add(append(cells, string(encoded(entry)))...)
 		return nil
 	}
-	line := cli.Visible(own["timestamp"], "") + " " + p.In(levelColours[own["level"]], fmt.Sprintf("%-8s", cli.Visible(own["level"], ""))) + "  "
+	line := cli.Visible(own["timestamp"], "") + " " +
+		p.In(levelColours[own["level"]], fmt.Sprintf("%-8s", cli.Visible(own["level"], ""))) + "  "
 	if object, all := own["object_id"]; all {
 		line += cli.Visible(object, "") + "  "
 	}
@@ -156,7 +159,7 @@ func (p *entries) print(raw json.RawMessage) error {
 	return err
 }
 
-// word gives a value of a field: a text of one word without its quotes, all others as JSON.
+// word formats a field value: a single word without quotes, and anything else as JSON.
 func word(value json.RawMessage) string {
 	var s string
 	switch {

@@ -102,7 +102,7 @@ func printSource(c *call) error {
 	return cli.PrintText(c.OutOrStdout(), strings.NewReader(text))
 }
 
-// checkVersion refuses what is no number of a version.
+// checkVersion returns a usage error unless s is a valid version number.
 func checkVersion(s string) error {
 	if n, err := strconv.ParseUint(s, 10, 64); err != nil || n == 0 {
 		return cli.Usage("%q is not the number of a version: they begin at 1", s)
@@ -129,7 +129,7 @@ func (c *call) script(file string) (*apitypes.SourceRequest, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := luahost.CheckText(file, text); err != nil { // JSON would change it
+	if err := luahost.CheckText(file, text); err != nil { // JSON encoding would alter the text
 		return nil, errors.New(errs.From(err).Text())
 	}
 	files, err := scriptdir.Embedded(file, text)
@@ -146,11 +146,11 @@ func printDiff(c *call) error {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	return paintDiff(c.OutOrStdout(), resp.Body)
 }
 
-// paintDiff prints a unified diff, in colours where people read it.
+// paintDiff prints a unified diff, in color if w supports it.
 func paintDiff(w io.Writer, r io.Reader) error {
 	p := cli.Painting(w)
 	if !p {
@@ -238,14 +238,14 @@ func (c *call) sourceError(object string) (*apitypes.SourceError, error) {
 	return answer.Metadata.SourceError, err
 }
 
-// printSourceError says why the script's file holds something else than the version that is live. That takes a request, so
-// programs are not told.
+// printSourceError explains why the script file differs from the live version. This costs an extra request, so it does
+// so only on a terminal.
 func (c *call) printSourceError() {
 	if !cli.IsTerminal(c.ErrOrStderr()) {
 		return
 	}
 	t, err := c.sourceError(c.object)
-	if err != nil || t == nil || t.ServingVersion == 0 { // the answer was an error, which says why
+	if err != nil || t == nil || t.ServingVersion == 0 { // with no live version, the call's error has already explained it
 		return
 	}
 	at := t.File

@@ -21,7 +21,7 @@ import (
 	"github.com/dbbasic/station/framework/api/apitypes"
 )
 
-// callMethods are those that an object may answer.
+// callMethods lists the HTTP methods that an object can handle.
 var callMethods = []string{"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"}
 
 func runObject(c *call) error {
@@ -33,7 +33,7 @@ func runObject(c *call) error {
 	if err != nil {
 		return err
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	err = c.printResult(resp)
 	c.printSourceError()
 	return err
@@ -43,11 +43,11 @@ func runObject(c *call) error {
 type field struct {
 	name  string
 	text  string
-	value json.RawMessage // of KEY:=JSON
-	file  string          // of KEY@FILE
+	value json.RawMessage // set for KEY:=JSON
+	file  string          // set for KEY@FILE
 }
 
-// parseField reads a field without a file; otherwise says of what is none that it is that.
+// parseField parses KEY=VALUE or KEY:=JSON. If arg is neither, the error says that arg is otherwise.
 func parseField(arg, otherwise string) (field, error) {
 	name, text, ok := strings.Cut(arg, "=")
 	if !ok || name == "" || name == ":" {
@@ -66,8 +66,8 @@ func parseField(arg, otherwise string) (field, error) {
 	return field{name: bare, text: text, value: json.RawMessage(text)}, nil
 }
 
-// order reads the arguments behind the object: what is sent to it, at r unless they say where. Fields are in the query, or in a
-// body that may have them.
+// order completes r from the arguments after the object ID: an optional method, an optional path, and fields. The
+// fields go into the body if it can hold them, and into the query otherwise.
 func (c *call) order(r request) (_ request, err error) {
 	r.method = "GET"
 	rest, hasData := c.args[1:], c.Flags().Changed("data")
@@ -87,7 +87,8 @@ func (c *call) order(r request) (_ request, err error) {
 		var f field
 		if i := strings.IndexAny(arg, "=@"); i > 0 && arg[i] == '@' && i+1 < len(arg) {
 			f, hasFile = field{name: arg[:i], file: arg[i+1:]}, true
-		} else if f, err = parseField(arg, "neither a method ("+strings.Join(callMethods, ", ")+") nor KEY=VALUE, KEY:=JSON or KEY@FILE"); err != nil {
+		} else if f, err = parseField(arg,
+			"neither a method ("+strings.Join(callMethods, ", ")+") nor KEY=VALUE, KEY:=JSON or KEY@FILE"); err != nil {
 			return r, err
 		}
 		if f.file == "-" && slices.ContainsFunc(fields, func(o field) bool { return o.file == "-" }) {
@@ -144,7 +145,7 @@ var commandsFor = map[string]string{
 	"logs":     "logs",
 }
 
-// addQuery adds fields to the path. At /objects/ID the station must not take one for its own.
+// addQuery appends fields to the query. For /objects/ID it rejects the alias flags, which the station would intercept.
 func (r *request) addQuery(fields []field) error {
 	for _, f := range fields {
 		name, text := cli.Visible(f.name, ""), cli.Visible(f.text, "")
@@ -160,7 +161,7 @@ func (r *request) addQuery(fields []field) error {
 	return nil
 }
 
-// jsonOf gives fields as a body of JSON.
+// jsonOf converts fields to a JSON body.
 func jsonOf(fields []field) (map[string]any, error) {
 	body := map[string]any{}
 	for _, f := range fields {
@@ -174,7 +175,7 @@ func jsonOf(fields []field) (map[string]any, error) {
 	return body, nil
 }
 
-// data gives the body that -d says, as it is.
+// data returns the body that -d specifies, unchanged.
 func (c *call) data() ([]byte, error) {
 	text := c.text("data")
 	if file, isFile := strings.CutPrefix(text, "@"); isFile || text == "-" {
@@ -183,11 +184,12 @@ func (c *call) data() ([]byte, error) {
 	return []byte(text), nil
 }
 
-// form gives a body of fields and files, which are read as they are sent.
+// form returns a multipart body that streams the fields and files.
 func (c *call) form(fields []field) (http.Header, io.Reader) {
 	body, w := io.Pipe()
 	form := multipart.NewWriter(w)
-	header := http.Header{"Content-Type": {form.FormDataContentType()}, "Expect": {"100-continue"}} // what the station refuses is not sent
+	// Expect avoids sending a body that the station would reject.
+	header := http.Header{"Content-Type": {form.FormDataContentType()}, "Expect": {"100-continue"}}
 	go func() {
 		var err error
 		for _, f := range fields {
@@ -200,7 +202,7 @@ func (c *call) form(fields []field) (http.Header, io.Reader) {
 	return header, body
 }
 
-// writePart writes a field, or a file, into a form.
+// writePart writes a field or a file to a form.
 func (c *call) writePart(form *multipart.Writer, f field) error {
 	if f.file == "" {
 		return form.WriteField(f.name, f.text)
@@ -209,7 +211,7 @@ func (c *call) writePart(form *multipart.Writer, f field) error {
 	if err != nil {
 		return err
 	}
-	defer in.Close() //nolint:errcheck // it was only read
+	defer in.Close() //nolint:errcheck // read-only
 	name := filepath.Base(f.file)
 	part, err := form.CreatePart(textproto.MIMEHeader{
 		"Content-Disposition": {multipart.FileContentDisposition(f.name, name)}, "Content-Type": {mediaOf(name)},
@@ -220,8 +222,8 @@ func (c *call) writePart(form *multipart.Writer, f field) error {
 	return err
 }
 
-// printResult prints what an object answered. An error of the station is one here;
-// an error that the object answered is printed, and one too.
+// printResult prints an object's response. It returns a station error without printing it. If the object sent its own
+// error response, printResult prints the body and also returns an error.
 func (c *call) printResult(resp *http.Response) error {
 	if c.is("include") {
 		c.printHead(resp)
@@ -233,15 +235,16 @@ func (c *call) printResult(resp *http.Response) error {
 	switch {
 	case err != nil:
 		return c.unreachable(err)
-	case resp.Request.Method == http.MethodHead: // whose answer has no text
+	case resp.Request.Method == http.MethodHead: // the response has no body
 		return cli.Exit(exitCode(resp), fmt.Errorf("the answer is %s", cli.Visible(resp.Status, "")))
 	case !fromObject(resp) || isFailure(raw):
 		return c.refusal(resp, raw)
 	}
-	return cmp.Or(c.printBody(resp, bytes.NewReader(raw)), error(cli.Exit(cli.Refused, fmt.Errorf("the object answered %s", cli.Visible(resp.Status, "")))))
+	return cmp.Or(c.printBody(resp, bytes.NewReader(raw)),
+		error(cli.Exit(cli.Refused, fmt.Errorf("the object answered %s", cli.Visible(resp.Status, "")))))
 }
 
-// printHead prints the status and the headers of an answer.
+// printHead prints the status line and headers of a response.
 func (c *call) printHead(resp *http.Response) {
 	out := c.OutOrStdout()
 	fmt.Fprintln(out, resp.Proto, cli.Visible(resp.Status, ""))
@@ -251,8 +254,7 @@ func (c *call) printHead(resp *http.Response) {
 	fmt.Fprintln(out)
 }
 
-// isFailure reports whether an answer is an error as the station writes them, and
-// nothing else: a sentence says all of it.
+// isFailure reports whether raw is exactly a station error body, so that printing its message loses nothing.
 func isFailure(raw []byte) bool {
 	var f apitypes.Error
 	d := json.NewDecoder(bytes.NewReader(raw))
@@ -260,10 +262,10 @@ func isFailure(raw []byte) bool {
 	return d.Decode(&f) == nil && f.Status == "error" && f.Message != ""
 }
 
-// printBody prints the body of an answer: as it is or, to a terminal, so that people can read it.
+// printBody prints a response body. It formats the body for a terminal, and copies it unchanged otherwise.
 func (c *call) printBody(resp *http.Response, body io.Reader) error {
 	out := c.OutOrStdout()
-	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")) // empty where it is malformed
+	media, _, _ := mime.ParseMediaType(resp.Header.Get("Content-Type")) // empty if malformed
 	switch {
 	case !cli.IsTerminal(out):
 		_, err := io.Copy(out, body)
@@ -275,6 +277,7 @@ func (c *call) printBody(resp *http.Response, body io.Reader) error {
 	case strings.HasPrefix(media, "text/") || strings.HasSuffix(media, "+xml"):
 		return cli.PrintText(out, body)
 	}
-	fmt.Fprintf(c.ErrOrStderr(), "station: the answer, %s, is no text and is not shown on a terminal: send it to a file with > FILE\n", cli.Visible(cmp.Or(media, "of no type"), ""))
-	return nil // the object has done what it was called for
+	fmt.Fprintf(c.ErrOrStderr(), "station: the answer, %s, is no text and is not shown on a terminal: send it to a file with > FILE\n",
+		cli.Visible(cmp.Or(media, "of no type"), ""))
+	return nil // the call itself succeeded
 }

@@ -16,7 +16,7 @@ const topPause = 2 * time.Second
 // statsMinutes is how many minutes of stats a station keeps.
 const statsMinutes = 60
 
-// printTop prints which objects are worst, and on a terminal again and again until it is interrupted.
+// printTop prints the top objects by the --sort order. On a terminal it refreshes until it is interrupted.
 func printTop(c *call) error {
 	out := c.OutOrStdout()
 	screen := cli.NewScreen(out)
@@ -33,7 +33,7 @@ func printTop(c *call) error {
 			err = nil
 		}
 		if c.Context().Err() != nil {
-			return nil // an interrupt is the end that was asked for
+			return nil // an interrupt is the normal way to stop
 		}
 		if err == nil {
 			err = screen.Show(b.String())
@@ -41,7 +41,7 @@ func printTop(c *call) error {
 		if err != nil {
 			return err
 		}
-		_ = c.pause(topPause) // the next request says whether it was interrupted
+		_ = c.pause(topPause) // the next request detects an interrupt
 	}
 }
 

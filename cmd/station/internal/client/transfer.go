@@ -18,7 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// input opens a file, or the standard input where name is "-".
+// input opens a file, or standard input if name is "-".
 func (c *call) input(name string) (io.ReadCloser, error) {
 	if name == "-" {
 		return io.NopCloser(c.InOrStdin()), nil
@@ -29,17 +29,17 @@ func (c *call) input(name string) (io.ReadCloser, error) {
 	return os.Open(name)
 }
 
-// maxSent is the most bytes that are sent as one script or body. It is more than a
-// station takes, so that the station says what its limit is.
+// maxSent is the size limit in bytes for a script or body. It exceeds the station's default limit, so that the user sees the
+// station's own error.
 const maxSent = 16 << 20
 
-// readInput reads a file, or the standard input where name is "-".
+// readInput reads a file, or standard input if name is "-".
 func (c *call) readInput(name string) ([]byte, error) {
 	in, err := c.input(name)
 	if err != nil {
 		return nil, err
 	}
-	defer in.Close() //nolint:errcheck // it was only read
+	defer in.Close() //nolint:errcheck // read-only
 	b, err := io.ReadAll(io.LimitReader(in, maxSent+1))
 	if err == nil && len(b) > maxSent {
 		err = fmt.Errorf("%s has more than %d bytes, which no station takes here", name, maxSent)
@@ -47,12 +47,12 @@ func (c *call) readInput(name string) ([]byte, error) {
 	return b, err
 }
 
-// mediaOf gives the content type that the ending of a name stands for.
+// mediaOf returns the media type for a file name's extension.
 func mediaOf(name string) string {
 	return cmp.Or(storage.MediaType(name), "application/octet-stream")
 }
 
-// put sends a file, or the standard input where from is "-", as the body of a PUT.
+// put sends a file as the body of a PUT, or standard input if from is "-".
 func (c *call) put(path string, header http.Header, label, from string) error {
 	in, err := c.input(from)
 	if err != nil {
@@ -61,7 +61,7 @@ func (c *call) put(path string, header http.Header, label, from string) error {
 	return c.upload(path, header, label, in)
 }
 
-// putTar sends a folder as the body of a PUT, as tar writes it. It skips hidden files and lists them on standard error.
+// putTar sends a folder as a tar archive in the body of a PUT. It skips hidden files and lists them on standard error.
 func (c *call) putTar(path string, header http.Header, label, from string) error {
 	in, out := io.Pipe()
 	folder := &visibleFS{FS: os.DirFS(from)}
@@ -76,7 +76,7 @@ func (c *call) putTar(path string, header http.Header, label, from string) error
 		if err != nil {
 			err = &fs.PathError{Op: "read", Path: from, Err: err}
 		}
-		_ = out.CloseWithError(err) // it never fails
+		_ = out.CloseWithError(err) // never fails
 	}()
 	err := c.upload(path, header, label, in) // closes the pipe, which stops the goroutine
 	<-done
@@ -113,10 +113,10 @@ func (v *visibleFS) ReadLink(name string) (string, error) { return fs.ReadLink(v
 // Lstat implements fs.ReadLinkFS.
 func (v *visibleFS) Lstat(name string) (fs.FileInfo, error) { return fs.Lstat(v.FS, name) }
 
-// upload sends what is read of in as the body of a PUT, and closes it.
+// upload streams in as the body of a PUT, and closes it.
 func (c *call) upload(path string, header http.Header, label string, in io.ReadCloser) error {
-	defer in.Close()                     //nolint:errcheck // it was only read
-	header.Set("Expect", "100-continue") // what the station refuses is not sent
+	defer in.Close()                     //nolint:errcheck // read-only
+	header.Set("Expect", "100-continue") // avoids sending a body that the station would reject
 	r := request{method: http.MethodPut, path: path, header: header}
 	if f, ok := in.(*os.File); ok {
 		if info, err := f.Stat(); err == nil {
@@ -126,16 +126,15 @@ func (c *call) upload(path string, header http.Header, label string, in io.ReadC
 	sent := cli.NewProgress(c.ErrOrStderr(), label, r.size)
 	defer sent.Clear()
 	r.sent, r.body = sent, io.TeeReader(in, sent)
-	if r.size > 0 { // a file may grow meanwhile
+	if r.size > 0 { // the file may grow during the upload
 		r.body = io.LimitReader(r.body, r.size)
 	}
 	return c.change(label, r)
 }
 
-// get writes what the station answers at a path into the file that is named, or to the standard
-// output for "-". Where none is named, or a folder, the file has the last part of its own name. Its bytes have
-// the hash that the station says, if it says one, and the given media type, unless that is "".
-// written is the path of the file, or "-".
+// get downloads path to the file to, or to standard output if to is "-". If to is empty or a folder, the file gets the
+// last element of name. get verifies the hash if the station sends one, and the media type unless media is empty. It
+// returns the path of the file, or "-".
 func (c *call) get(path, media, name, to string) (written string, err error) {
 	if info, err := os.Stat(to); to == "" || err == nil && info.IsDir() {
 		base := filepath.Base(name)
@@ -145,7 +144,7 @@ func (c *call) get(path, media, name, to string) (written string, err error) {
 		to = filepath.Join(to, base)
 	}
 	if to != "-" {
-		if err := mayWrite(to, c.is("force")); err != nil { // before anything is sent
+		if err := mayWrite(to, c.is("force")); err != nil { // fail before downloading
 			return "", err
 		}
 	} else if cli.IsTerminal(c.OutOrStdout()) {
@@ -155,7 +154,7 @@ func (c *call) get(path, media, name, to string) (written string, err error) {
 	if err != nil {
 		return "", err
 	}
-	defer resp.Body.Close() //nolint:errcheck // it was only read
+	defer resp.Body.Close() //nolint:errcheck // read-only
 	if media != "" && resp.Header.Get("Content-Type") != media {
 		return "", c.noStation("the response has the type %q instead of %s", resp.Header.Get("Content-Type"), media)
 	}
@@ -167,7 +166,7 @@ func (c *call) get(path, media, name, to string) (written string, err error) {
 	return to, writeFile(to, c.is("force"), func(w io.Writer) error { return c.receive(io.MultiWriter(w, got), resp) })
 }
 
-// receive copies an answer and checks its hash.
+// receive copies a response body to w and verifies its hash.
 func (c *call) receive(w io.Writer, resp *http.Response) error {
 	sum := sha256.New()
 	n, err := io.Copy(io.MultiWriter(w, sum), resp.Body)
@@ -186,16 +185,16 @@ func (c *call) receive(w io.Writer, resp *http.Response) error {
 	return nil
 }
 
-// writeFile writes a file that has its name once all of it is there. One that exists is replaced
-// with force alone.
+// writeFile writes a file atomically. It replaces an existing file only if force is true.
 func writeFile(path string, force bool, write func(io.Writer) error) error {
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.part") // readable for its owner alone: what a station keeps private stays so
+	// CreateTemp uses mode 0600, which keeps the station's private data private.
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*.part")
 	if err != nil {
 		return err
 	}
 	err = errors.Join(write(f), f.Sync(), f.Close())
 	if err == nil {
-		err = mayWrite(path, force) // it may have appeared meanwhile
+		err = mayWrite(path, force) // the file may have been created in the meantime
 	}
 	if err == nil {
 		err = os.Rename(f.Name(), path)

@@ -1,10 +1,9 @@
-// Package importer takes a data folder of the Python prototype into the storage of
-// a station. The folder has:
+// Package importer imports a data folder of the Python prototype into a station's storage. The folder contains:
 //
 //	state/{id}/state.tsv        key, value
 //	logs/{id}/log.tsv           entry_id, timestamp, level, message, one column per field
 //	versions/{id}/metadata.tsv  version_id, timestamp, author, message
-//	versions/{id}/v1.txt …      source texts, of Python
+//	versions/{id}/v1.txt …      Python sources
 //	files/{id}/{name}           any bytes
 package importer
 
@@ -27,7 +26,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Check says why dir is no data folder of the prototype.
+// Check returns an error unless dir is a data folder of the prototype.
 func Check(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, "station.tsv")); err == nil {
 		return fmt.Errorf("%s holds station.tsv: it is a data folder of this station, not of the prototype", dir)
@@ -40,7 +39,7 @@ func Check(dir string) error {
 	return fmt.Errorf("%s has none of the folders state, logs, versions and files: name the data folder of the prototype", dir)
 }
 
-// Store is what an import needs of a storage.Storage.
+// Store is the part of storage.Storage that an import needs.
 type Store interface {
 	Boot(ctx context.Context) (storage.Boot, error)
 	Objects(ctx context.Context, q storage.ObjectsQuery) ([]storage.ObjectInfo, error)
@@ -48,10 +47,9 @@ type Store interface {
 	Commit(ctx context.Context, commits []storage.Commit) []error
 }
 
-// Run makes an object of the store of each object in dir, whole or not at all. An
-// object that the store has already is not touched, so that an import which was
-// stopped can be run again. out gets a line for each object, and one for each thing
-// that was left out, of which Run gives the number.
+// Run imports each object in dir atomically. It skips objects that the store already has, so an interrupted import can
+// be run again. It writes a line to out for each object and for each skipped item, and returns the number of skipped
+// items.
 func Run(ctx context.Context, dir string, store Store, station id.Station, out io.Writer) (left int, err error) {
 	boot, err := store.Boot(ctx)
 	if err != nil {
@@ -78,7 +76,8 @@ func Run(ctx context.Context, dir string, store Store, station id.Station, out i
 	}
 	fmt.Fprintf(out, "%d of %d objects taken\n", taken, len(found))
 	if taken > 0 {
-		fmt.Fprintln(out, "Next: write a Lua script at scripts/ID.lua for each object. It becomes the next version and finds what was imported.")
+		fmt.Fprintln(out,
+			"Next: write a Lua script at scripts/ID.lua for each object. It becomes the next version and finds what was imported.")
 	}
 	return im.left, nil
 }
@@ -93,7 +92,7 @@ type importer struct {
 	left    int
 }
 
-// leave says that something was left out: a file, or the text of one line.
+// leave reports and counts a skipped line, or a skipped file if line is 0.
 func (im *importer) leave(file string, line int, why, text string) {
 	im.left++
 	if line == 0 {
@@ -103,10 +102,10 @@ func (im *importer) leave(file string, line int, why, text string) {
 	fmt.Fprintf(im.out, "left out: %q, line %d: %s: %.1000q\n", file, line, why, text)
 }
 
-// sourceName is that of the text of a version.
+// sourceName matches the file name of a version's source.
 var sourceName = regexp.MustCompile(`^v([1-9][0-9]{0,8})\.txt$`)
 
-// find gives the paths of each object's files below dir.
+// find returns the paths of each object's files, relative to dir.
 func (im *importer) find() (map[string][]string, error) {
 	found := map[string][]string{}
 	err := fs.WalkDir(os.DirFS(im.dir), ".", func(path string, d fs.DirEntry, err error) error {
@@ -136,14 +135,14 @@ func belongs(part, name string) bool {
 	return part == "files" && storage.CheckFileName(name) == nil
 }
 
-// object is one object on its way into the store.
+// object is an object that is being imported.
 type object struct {
 	*importer
 	name  string
 	files []string // paths below dir
 	stamp hlc.Stamp
 
-	keys, entries, versions, contents int // that were taken
+	keys, entries, versions, contents int // numbers of imported items
 }
 
 func (o *object) convert(ctx context.Context) error {
@@ -164,7 +163,7 @@ func (o *object) convert(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer os.Remove(f.Name()) //nolint:errcheck // the system tidies up its temporary files
+	defer os.Remove(f.Name()) //nolint:errcheck // the system cleans up temporary files
 	defer f.Close()           //nolint:errcheck // as above
 	if err := o.write(f); err != nil {
 		return err
@@ -176,9 +175,13 @@ func (o *object) convert(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// The prototype has no jobs, so that the object need not wait with those to come, as other imports do.
+	// An imported object normally has its jobs paused. The prototype has no jobs, so this empty commit lifts the pause.
 	at, _ = o.clock.Next()
 	return errors.Join(o.store.Commit(ctx, []storage.Commit{{
-		Object: object, Incarnation: made.Incarnation, Sequence: made.Sequence + 1, Position: made.Position, Stamp: hlc.Stamp{Time: at, Station: o.station},
+		Object:      object,
+		Incarnation: made.Incarnation,
+		Sequence:    made.Sequence + 1,
+		Position:    made.Position,
+		Stamp:       hlc.Stamp{Time: at, Station: o.station},
 	}})...)
 }

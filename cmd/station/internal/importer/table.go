@@ -20,11 +20,11 @@ type row struct {
 	file  string
 	line  int
 	text  string
-	cells map[string]string // by the names of the columns, or column_5 for one beyond the header
+	cells map[string]string // by column name; a cell beyond the header is named like "column_5"
 }
 
-// rows calls each with the rows of a table that has the column key; none if there is no such file. A line that
-// cannot be read is left out, and costs no other line.
+// rows calls each for every row of a table, which must have the column key. A missing file has no rows. A malformed
+// line is skipped without affecting other lines.
 func (o *object) rows(part, name, key string, each func(row) error) error {
 	file := filepath.Join(part, o.name, name)
 	if !slices.Contains(o.files, file) {
@@ -69,9 +69,9 @@ func (o *object) rows(part, name, key string, each func(row) error) error {
 	return nil
 }
 
-// record reads the first record of a table that Python's csv module wrote, and says
-// how many bytes it has. One that cannot be read is nil and ends with its line: a
-// quote that was never closed would else take the lines behind it.
+// record parses the first record of a table that Python's csv module wrote, and returns its length in bytes. For a
+// malformed record it returns nil and the length of the first line, so that an unclosed quote does not consume the
+// following lines.
 func record(data []byte) (cells []string, n int) {
 	read := func(b []byte) ([]string, int, error) {
 		r := csv.NewReader(bytes.NewReader(b))
@@ -85,14 +85,14 @@ func record(data []byte) (cells []string, n int) {
 		return nil, min(len(line)+1, len(data))
 	}
 	text := bytes.TrimRight(data[:n], "\r\n")
-	if bytes.Contains(text, []byte("\r\n")) { // of which package csv makes "\n", in quotes too
+	if bytes.Contains(text, []byte("\r\n")) { // package csv turns "\r\n" into "\n", even inside quotes
 		cells, _, _ = read(bytes.ReplaceAll(text, []byte("\r\n"), []byte("\r\r\n")))
 	}
 	return cells, n
 }
 
-// value is a number where Python writes that number in this way, and else the text:
-// 007, 1e5, True and None are texts.
+// value returns cell as a number if Python would format that number the same way, and as a string otherwise. For
+// example, 007, 1e5, True and None remain strings.
 func value(cell string) any {
 	f, err := strconv.ParseFloat(cell, 64)
 	format := byte('f')
@@ -105,7 +105,7 @@ func value(cell string) any {
 	return cell
 }
 
-// encode gives a value as JSON, with < and & as they are.
+// encode returns v as JSON without HTML escaping.
 func encode(v any) ([]byte, error) {
 	var b bytes.Buffer
 	e := json.NewEncoder(&b)
@@ -114,7 +114,7 @@ func encode(v any) ([]byte, error) {
 	return bytes.TrimSpace(b.Bytes()), err
 }
 
-// moment reads a time of Python's datetime. Without a zone it is UTC.
+// moment parses a Python datetime. The default time zone is UTC.
 func moment(text string) (time.Time, bool) {
 	text = strings.Replace(text, " ", "T", 1)
 	for _, zone := range []string{"", "Z"} {

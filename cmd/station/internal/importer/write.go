@@ -18,7 +18,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// write writes the object as an archive, which a store takes whole or not at all.
+// write writes the object as an archive, which a store imports atomically.
 func (o *object) write(to io.Writer) error {
 	state, err := o.state()
 	if err != nil {
@@ -59,7 +59,7 @@ func (o *object) write(to io.Writer) error {
 	return a.Close()
 }
 
-// state gives the keys in their order, each with its last value.
+// state returns the keys in sorted order, each with its last value.
 func (o *object) state() ([]storage.StateChange, error) {
 	state := map[string]storage.StateChange{}
 	more := false
@@ -81,7 +81,7 @@ func (o *object) state() ([]storage.StateChange, error) {
 	return slices.SortedFunc(maps.Values(state), func(a, b storage.StateChange) int { return strings.Compare(a.Key, b.Key) }), err
 }
 
-// sources gives the source versions, with the numbers that they had.
+// sources returns the source versions with their original numbers.
 func (o *object) sources() ([]storage.Version, error) {
 	about := map[string]row{}
 	err := o.rows("versions", "metadata.tsv", "version_id", func(r row) error {
@@ -97,7 +97,7 @@ func (o *object) sources() ([]storage.Version, error) {
 		if match == nil || !strings.HasPrefix(path, "versions/") {
 			continue
 		}
-		number, _ := strconv.ParseUint(match[1], 10, 64) // sourceName has seen to it
+		number, _ := strconv.ParseUint(match[1], 10, 64) // sourceName has validated it
 		path = filepath.Join(o.dir, path)
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -113,7 +113,14 @@ func (o *object) sources() ([]storage.Version, error) {
 			}
 			at = info.ModTime()
 		}
-		versions = append(versions, storage.Version{Number: number, Time: at, Author: cells["author"], Message: cells["message"], Hash: storage.Hash(text), Text: text})
+		versions = append(versions, storage.Version{
+			Number:  number,
+			Time:    at,
+			Author:  cells["author"],
+			Message: cells["message"],
+			Hash:    storage.Hash(text),
+			Text:    text,
+		})
 	}
 	for _, r := range about {
 		o.leave(r.file, r.line, "the version has no text", r.text)
@@ -122,7 +129,7 @@ func (o *object) sources() ([]storage.Version, error) {
 	return versions, nil
 }
 
-// listFiles gives the files without their bytes.
+// listFiles returns the metadata of the object's files.
 func (o *object) listFiles() ([]storage.File, error) {
 	var files []storage.File
 	for _, path := range o.files {
@@ -143,7 +150,7 @@ func (o *object) describe(path string) (storage.File, error) {
 	if err != nil {
 		return storage.File{}, err
 	}
-	defer in.Close() //nolint:errcheck // it was only read
+	defer in.Close() //nolint:errcheck // read-only
 	info, err := in.Stat()
 	if err != nil {
 		return storage.File{}, err
@@ -156,10 +163,9 @@ func (o *object) describe(path string) (storage.File, error) {
 	}, err
 }
 
-// log writes the entries in the order of the file. What a station's entry has no place
-// for becomes one of its fields.
+// log writes the log entries in file order. Columns that a station's entry lacks become fields.
 func (o *object) log(a *archive.Writer) error {
-	last := time.Unix(0, 0) // the time of the entry before, for one without its own
+	last := time.Unix(0, 0) // an entry without a time inherits the previous one
 	return o.rows("logs", "log.tsv", "message", func(r row) (err error) {
 		o.entries++
 		e := storage.Entry{
