@@ -1,11 +1,11 @@
-// Package scripts holds the bundled objects, as they lie in this folder. A station
-// that is started without a scripts folder serves them from inside its program.
+// Package scripts embeds the bundled objects in this folder. A station that starts without a scripts folder serves
+// them.
 package scripts
 
 import "embed"
 
-// Files are the scripts and their texts by their paths below this folder. Each is named, so that what people
-// save beside them while they try a station does not get into the program.
+// Files holds the scripts and their embedded files, by path. Each file is listed explicitly, so that scripts saved here
+// while trying a station do not end up in the binary.
 //
 //go:embed lib/error.html lib/site.css lib/login.lua lib/login_test.lua lib/login/accounts.html lib/login/form.html lib/login/layout.html lib/login/password.html
 //go:embed advanced/blog.lua advanced/blog/edit.html advanced/blog/layout.html advanced/blog/list.html advanced/blog/post.html
