@@ -13,7 +13,7 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// Client is the kernel's side of a cluster plugin, as long as its process lives.
+// Client is the kernel's side of a cluster plugin. It is valid for the lifetime of one plugin process.
 type Client struct {
 	pluginrpc.Base
 	Calls
@@ -21,13 +21,13 @@ type Client struct {
 	dir  string
 }
 
-// Calls are the methods of cluster.Store and cluster.Voters. They ask the process of SetProcess, and
-// give errs.Unavailable while there is none.
+// Calls implements cluster.Store and cluster.Voters by forwarding calls to the process set with SetProcess. While there
+// is no process, every method returns errs.Unavailable.
 type Calls struct{ process atomic.Pointer[Client] }
 
 var _ votingStore = (*Calls)(nil)
 
-// SetProcess has a process asked from now on, or none.
+// SetProcess directs future calls to process, which may be nil.
 func (c *Calls) SetProcess(process *Client) { c.process.Store(process) }
 
 const down = pluginrpc.Down("cluster")
@@ -44,13 +44,13 @@ func (c *Calls) Change(ctx context.Context, change cluster.Change) (cluster.Chan
 	return pluginrpc.Ask[cluster.Changed](ctx, c.conn(), service, "Change", change)
 }
 
-// Watch implements cluster.Store. Its error is also that of a connection that broke.
+// Watch implements cluster.Store. It also returns an error if the connection breaks.
 func (c *Calls) Watch(ctx context.Context, after uint64) (cluster.News, error) {
 	return pluginrpc.Ask[cluster.News](ctx, c.conn(), service, "Watch", after)
 }
 
-// Open implements cluster.Voters. The plugin gets connections until o.Network is closed. A plugin that
-// has ended takes one more, and then leaves them to the next.
+// Open implements cluster.Voters. It forwards incoming connections to the plugin until o.Network is closed. After the
+// plugin exits, one more connection is accepted and dropped; later ones are left for the next plugin process.
 func (c *Calls) Open(ctx context.Context, o cluster.Open) error {
 	p := c.process.Load()
 	if p == nil {
@@ -68,9 +68,9 @@ func (c *Calls) Open(ctx context.Context, o cluster.Open) error {
 	}
 	end := func() {
 		if dials != nil {
-			_ = dials.Close() // always nil
+			_ = dials.Close() // always returns nil
 		}
-		_ = os.RemoveAll(dir) // else the folder goes with the one that it is in
+		_ = os.RemoveAll(dir) // on failure, it is removed later with its parent
 	}
 	if err != nil {
 		end()

@@ -11,14 +11,14 @@ import (
 	"github.com/dbbasic/station/sdk/cluster"
 )
 
-// dialTimeout is how long the kernel tries to reach another station.
+// dialTimeout is the kernel's timeout for connecting to another station.
 const dialTimeout = 5 * time.Second
 
-// network is cluster.Network in the plugin's process.
+// network implements cluster.Network in the plugin process.
 type network struct {
 	net.Listener
 	dialer net.Dialer
-	kernel string // the socket for Dial
+	kernel string // the path of the kernel's socket, used by Dial
 }
 
 func newNetwork(dial, accept string) (*network, error) {
@@ -35,7 +35,7 @@ func (n *network) Dial(ctx context.Context, to string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	ended := context.AfterFunc(ctx, func() { _ = c.Close() }) // it ends what waits below
+	ended := context.AfterFunc(ctx, func() { _ = c.Close() }) // interrupts the I/O below
 	_, err = fmt.Fprintln(c, to)
 	if err == nil {
 		_, err = io.ReadFull(c, make([]byte, 1))
@@ -50,7 +50,7 @@ func (n *network) Dial(ctx context.Context, to string) (net.Conn, error) {
 	return c, nil
 }
 
-// serveDials connects the plugin with the stations that it asks for, until ln is closed.
+// serveDials connects the plugin to the stations that it dials, until ln is closed.
 func serveDials(ln net.Listener, stations cluster.Network) {
 	for {
 		c, err := ln.Accept()
@@ -63,7 +63,7 @@ func serveDials(ln net.Listener, stations cluster.Network) {
 
 func serveDial(c net.Conn, stations cluster.Network) {
 	defer c.Close()                                  //nolint:errcheck // join may have closed it
-	line, err := bufio.NewReader(c).ReadString('\n') // the plugin sends no more before it has the answer
+	line, err := bufio.NewReader(c).ReadString('\n') // the plugin sends nothing more until it gets the reply
 	if err != nil {
 		return
 	}
@@ -79,8 +79,8 @@ func serveDial(c net.Conn, stations cluster.Network) {
 	}
 }
 
-// handOver gives the plugin, at its socket, the connections that other stations make, until
-// there are no more or the plugin has ended.
+// handOver forwards connections from other stations to the plugin's socket, until the listener is closed or the plugin
+// has exited.
 func handOver(from net.Listener, socket string) {
 	for {
 		station, err := from.Accept()
@@ -89,14 +89,14 @@ func handOver(from net.Listener, socket string) {
 		}
 		c, err := net.DialUnix("unix", nil, &net.UnixAddr{Net: "unix", Name: socket})
 		if err != nil {
-			_ = station.Close() // the other station tries again
+			_ = station.Close() // the other station will retry
 			return
 		}
 		go join(c, station)
 	}
 }
 
-// join makes one connection of two, and closes both when either ends.
+// join copies data between a and b in both directions, and closes both when either ends.
 func join(a, b net.Conn) {
 	done := make(chan struct{})
 	go func() {
@@ -108,7 +108,7 @@ func join(a, b net.Conn) {
 }
 
 func forward(to, from net.Conn) {
-	_, _ = io.Copy(to, from) // whatever ended it, both ends see a connection that is closed
+	_, _ = io.Copy(to, from) // whatever the error, both ends see a closed connection
 	_ = to.Close()
 	_ = from.Close()
 }

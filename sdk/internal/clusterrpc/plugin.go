@@ -1,5 +1,5 @@
-// Package clusterrpc is the contract of cluster plugins over gRPC. Connections between the
-// stations come from the kernel, over unix sockets.
+// Package clusterrpc implements the cluster plugin interface over gRPC. The kernel makes the connections between
+// stations and proxies them to the plugin over Unix sockets.
 package clusterrpc
 
 import (
@@ -13,10 +13,10 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// PluginName is the name under which go-plugin knows a cluster plugin.
+// PluginName is the name of a cluster plugin in go-plugin.
 const PluginName = "cluster"
 
-// Plugin ties the contract to go-plugin: Impl on the plugin's side, Dir on the kernel's.
+// Plugin adapts cluster.Cluster to go-plugin. The plugin's side sets Impl, and the kernel's side sets Dir.
 type Plugin struct {
 	goplugin.NetRPCUnsupportedPlugin
 	Impl cluster.Cluster
@@ -36,7 +36,7 @@ func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
 	return nil
 }
 
-// GRPCClient gives a *Client.
+// GRPCClient returns a *Client.
 func (p *Plugin) GRPCClient(_ context.Context, _ *goplugin.GRPCBroker, conn *grpc.ClientConn) (any, error) {
 	c := &Client{Base: pluginrpc.NewBase(conn), conn: conn, dir: p.Dir}
 	c.SetProcess(c)
@@ -48,15 +48,15 @@ type votingStore interface {
 	cluster.Voters
 }
 
-// opening is cluster.Open. Its network is two unix sockets.
+// opening is the wire form of cluster.Open. Two Unix socket paths replace the network.
 type opening struct {
 	ID             string
 	Found, Recover bool
-	Dial           string // the kernel's: the plugin sends an id and a newline, and gets a byte once it is connected with that station
-	Accept         string // the plugin's, for connections from other stations
+	Dial           string // the kernel's socket: the plugin sends a station ID and a newline, and reads a byte once connected
+	Accept         string // the plugin's socket, for connections from other stations
 }
 
-// service is cluster.Store and cluster.Voters over gRPC.
+// service is the gRPC service for cluster.Store and cluster.Voters.
 var service = pluginrpc.Service(
 	"station.Cluster",
 	pluginrpc.Handle("Change", votingStore.Change),
@@ -76,7 +76,7 @@ func open(s votingStore, ctx context.Context, o opening) (pluginrpc.Nothing, err
 		return false, err
 	}
 	if err := s.Open(ctx, cluster.Open{ID: o.ID, Found: o.Found, Recover: o.Recover, Network: network}); err != nil {
-		_ = network.Close() // nobody has used it
+		_ = network.Close() // it was never used
 		return false, err
 	}
 	return false, nil
