@@ -15,40 +15,39 @@ import (
 )
 
 const (
-	// maxCalls is the most calls that run at once, of a link and of a gRPC server alike.
+	// maxCalls is the maximum number of concurrent calls on a link or a gRPC server.
 	maxCalls = 1 << 20
-	// maxResting is the most goroutines of a link that rest between two calls.
+	// maxResting is the maximum number of idle worker goroutines per link.
 	maxResting = 64
 )
 
-// Answer serves a method over a link until that breaks or is closed: do gets each call in a
-// goroutine of its own, and replies once. The error says why Answer ended; it has closed the
-// link by then.
+// Answer serves m on conn until the link breaks or is closed. It runs do concurrently for each call, and do must reply
+// exactly once. Answer closes conn and returns the reason why the link ended.
 func Answer[Req, Res any](conn net.Conn, m *Method[Req, Res], do func(*Call[Req, Res])) error {
 	s := newAnswers(conn, m)
 	s.do = do
 	return s.serve()
 }
 
-// Call is one call that Answer serves.
+// Call is a call being served by Answer.
 type Call[Req, Res any] struct {
 	Req Req
-	// Context ends when who called goes away before the reply, at the call's deadline, with
-	// the link, and when do returns.
-	Context context.Context //nolint:containedctx // it is the call's
+	// Context is canceled when the caller cancels before the reply, the deadline passes, the link breaks, or the
+	// handler returns.
+	Context context.Context //nolint:containedctx // scoped to the call
 	Cancel  context.CancelFunc
 
 	number  uint64
-	err     error // of one that is not run
+	err     error // if set, the reply; the handler is not run
 	answers *answers[Req, Res]
 }
 
-// Reply ends the call for who made it; do may go on.
+// Reply sends the response to the caller. The handler may keep running afterward.
 func (c *Call[Req, Res]) Reply(res *Res, err error) { c.answers.reply(c.Context, c.number, res, err) }
 
-// AnswerTogether serves a method whose calls are not done beside each other: do gets all
-// that came at once, and gives one result each. The goroutine that read them calls it, so
-// that none has to wake; who goes away ends nothing.
+// AnswerTogether is like Answer but serves calls in batches, one batch at a time. do receives all requests that arrived
+// together and returns one result for each. It runs on the reading goroutine, which avoids waking another one.
+// Cancellations are ignored.
 func AnswerTogether[Req, Res any](conn net.Conn, m *Method[Req, Res], do func([]Req) []Res) error {
 	s := newAnswers(conn, m)
 	s.together = do
@@ -57,7 +56,14 @@ func AnswerTogether[Req, Res any](conn net.Conn, m *Method[Req, Res], do func([]
 
 func newAnswers[Req, Res any](conn net.Conn, m *Method[Req, Res]) *answers[Req, Res] {
 	l := newLink(conn)
-	s := &answers[Req, Res]{link: l, method: m, maxCalls: maxCalls, out: newOutbox(l), running: map[uint64]context.CancelFunc{}, rested: make(chan *Call[Req, Res])}
+	s := &answers[Req, Res]{
+		link:     l,
+		method:   m,
+		maxCalls: maxCalls,
+		out:      newOutbox(l),
+		running:  map[uint64]context.CancelFunc{},
+		rested:   make(chan *Call[Req, Res]),
+	}
 	s.out.ordered = m.Ordered
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	return s
@@ -80,29 +86,29 @@ func (s *answers[Req, Res]) serve() error {
 	return broke(err)
 }
 
-// answers is the answering side of a link.
+// answers is the serving side of a link.
 type answers[Req, Res any] struct {
 	link     *link
-	ctx      context.Context // of the link
+	ctx      context.Context // canceled when the link ends
 	cancel   context.CancelFunc
 	method   *Method[Req, Res]
 	do       func(*Call[Req, Res])
-	together func([]Req) []Res // instead of do
-	maxCalls int               // calls at once
+	together func([]Req) []Res // if set, used instead of do
+	maxCalls int               // the limit on concurrent calls
 	all      sync.WaitGroup
 
-	out     *outbox                       // with its mu, which holds also:
-	running map[uint64]context.CancelFunc // the calls that somebody waits for
-	calls   int                           // that run, waited for or not
+	out     *outbox                       // out.mu also guards running and calls
+	running map[uint64]context.CancelFunc // the calls whose caller is still waiting
+	calls   int                           // the number of running calls, including canceled ones
 
-	rested  chan *Call[Req, Res] // to a goroutine that rests; closed once none comes any more
+	rested  chan *Call[Req, Res] // hands calls to idle workers; closed when the link ends
 	resting atomic.Int64
 
-	numbers []uint64 // of the calls that were gathered
+	numbers []uint64 // the call numbers of the current batch
 	reqs    []Req
 }
 
-// gather takes a call that is done together with others.
+// gather adds a call to the current batch.
 func (s *answers[Req, Res]) gather(p part) error {
 	if p.gone {
 		return nil
@@ -124,7 +130,7 @@ func (s *answers[Req, Res]) parse(p part) (Req, error) {
 	return req, err
 }
 
-// gathered does the calls that were gathered.
+// gathered runs the current batch and sends the replies.
 func (s *answers[Req, Res]) gathered() {
 	if len(s.numbers) == 0 {
 		return
@@ -179,7 +185,7 @@ func (s *answers[Req, Res]) dispatch(p part) error {
 	return nil
 }
 
-// work runs a call, and then others, so that each does not need to grow a stack.
+// work runs c and then waits for more calls. Reusing the goroutine avoids growing a new stack for each call.
 func (s *answers[Req, Res]) work(c *Call[Req, Res]) {
 	for more := true; more; {
 		if c.err != nil {
@@ -192,21 +198,21 @@ func (s *answers[Req, Res]) work(c *Call[Req, Res]) {
 			s.resting.Add(-1)
 			return
 		}
-		c = nil // what rests holds nothing
+		c = nil // do not retain the call while idle
 		c, more = <-s.rested
 		s.resting.Add(-1)
 	}
 }
 
-// guard makes a panic of a handler an error.
+// guard converts a handler's panic to an error. It must be deferred.
 func guard(method string, err *error) {
 	if r := recover(); r != nil {
 		*err = Panicked(method, r)
 	}
 }
 
-// reply ends a call: it sends the answer, once there is room for it, unless ctx, the call's,
-// ends before. A call that waits for room is one that runs.
+// reply completes a call. It queues the response once the outbox has room, unless the call's context ctx is done first.
+// A call that is waiting for room still counts as running.
 func (s *answers[Req, Res]) reply(ctx context.Context, call uint64, res *Res, err error) {
 	out, sent := s.packed(ctx, call, res, err)
 	s.out.mu.Lock()
@@ -234,7 +240,7 @@ func (s *answers[Req, Res]) reply(ctx context.Context, call uint64, res *Res, er
 	}
 }
 
-// packed gives the answer of a call as a part. False says that ctx has ended, or the link.
+// packed encodes a call's response as a part. It returns false if ctx is done or the link has ended.
 func (s *answers[Req, Res]) packed(ctx context.Context, call uint64, res *Res, err error) (out sealed, ok bool) {
 	field := protowire.Number(fieldMessage)
 	if err == nil {
@@ -255,11 +261,11 @@ func (s *answers[Req, Res]) packed(ctx context.Context, call uint64, res *Res, e
 	return out, true
 }
 
-// statusFormat is how an error crosses: as it does over gRPC.
+// statusFormat encodes errors in the same way as gRPC.
 var statusFormat = Format[error]{
 	Size: func(*error) int { return 256 },
 	Append: func(b []byte, err *error) ([]byte, error) {
-		st, _ := status.FromError(ToStatus(*err)) // always is one
+		st, _ := status.FromError(ToStatus(*err)) // ToStatus always returns a status
 		return proto.MarshalOptions{}.MarshalAppend(b, st.Proto())
 	},
 	Parse: func(b []byte) (error, error) {

@@ -10,13 +10,13 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// report is what a plugin counts, and what Go tells of its process.
+// report holds a plugin's metrics and the Go runtime statistics of its process.
 type report struct {
 	Metrics []plugin.Metric
 	Runtime plugin.Runtime
 }
 
-// base is plugin.Plugin over gRPC.
+// base is the gRPC service for plugin.Plugin.
 var base = Service(
 	"station.Plugin",
 	Handle("Info", func(p plugin.Plugin, _ context.Context, _ Nothing) (plugin.Info, error) { return p.Info(), nil }),
@@ -35,19 +35,19 @@ var base = Service(
 	Handle("Close", func(p plugin.Plugin, ctx context.Context, _ Nothing) (Nothing, error) { return false, p.Close(ctx) }),
 )
 
-// RegisterBase serves plugin.Plugin.
+// RegisterBase registers p as the plugin.Plugin service of s.
 func RegisterBase(s grpc.ServiceRegistrar, p plugin.Plugin) { s.RegisterService(base, p) }
 
-// Base is the calling side of plugin.Plugin, to be embedded in the client of a contract.
+// Base is the client side of plugin.Plugin. The client of each plugin kind embeds it.
 type Base struct {
 	conn *grpc.ClientConn
 }
 
-// NewBase gives the Base over a connection.
+// NewBase returns a Base that uses conn.
 func NewBase(conn *grpc.ClientConn) Base { return Base{conn} }
 
-// AskInfo is plugin.Plugin's Info with the error that a connection may give, or
-// errs.Invalid for options whose declaration is not sound.
+// AskInfo is like plugin.Plugin's Info but also returns an error: a connection error, or errs.Invalid if the plugin's
+// option schema is invalid.
 func (b Base) AskInfo(ctx context.Context) (plugin.Info, error) {
 	i, err := Ask[plugin.Info](ctx, b.conn, base, "Info", Nothing(false))
 	if err != nil {
@@ -62,7 +62,7 @@ func (b Base) Configure(ctx context.Context, c plugin.Config) error {
 	return err
 }
 
-// Health implements plugin.Plugin. A plugin that does not answer is not well.
+// Health implements plugin.Plugin. A plugin that does not respond is reported as unhealthy.
 func (b Base) Health(ctx context.Context) plugin.Health {
 	h, err := b.Ping(ctx)
 	if err != nil {
@@ -71,12 +71,12 @@ func (b Base) Health(ctx context.Context) plugin.Health {
 	return h
 }
 
-// Ping asks for the plugin's health, telling an unwell plugin from a silent one.
+// Ping requests the plugin's health. Unlike Health, it returns an error if the plugin does not respond.
 func (b Base) Ping(ctx context.Context) (plugin.Health, error) {
 	return Ask[plugin.Health](ctx, b.conn, base, "Health", Nothing(false))
 }
 
-// Metrics implements plugin.Plugin. A plugin that does not answer has none.
+// Metrics implements plugin.Plugin. It returns nil if AskMetrics fails.
 func (b Base) Metrics(ctx context.Context) []plugin.Metric {
 	list, _, err := b.AskMetrics(ctx)
 	if err != nil {
@@ -85,7 +85,8 @@ func (b Base) Metrics(ctx context.Context) []plugin.Metric {
 	return list
 }
 
-// AskMetrics returns the plugin's metrics and Go runtime statistics. Errors: those of the connection; errs.Invalid for invalid metrics.
+// AskMetrics returns the plugin's metrics and Go runtime statistics. The error is a connection error, or errs.Invalid
+// if the metrics are invalid.
 func (b Base) AskMetrics(ctx context.Context) ([]plugin.Metric, plugin.Runtime, error) {
 	r, err := Ask[report](ctx, b.conn, base, "Metrics", Nothing(false))
 	if err != nil {

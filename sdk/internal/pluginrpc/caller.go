@@ -11,35 +11,37 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Method is a method of a contract that is called so often that its calls have a link
-// for themselves.
+// Method describes a plugin method that is called often enough to get a dedicated link.
 type Method[Req, Res any] struct {
 	Name   string
 	Req    Format[Req]
 	Result Format[Res]
-	// Ordered calls arrive in the order in which they were begun. Of others small ones may
-	// pass large ones.
+	// Ordered makes calls arrive in the order in which they were started. Otherwise small calls may overtake large
+	// ones.
 	Ordered bool
 }
 
-// Format is how the messages of a method look as bytes.
+// Format defines the wire encoding of a method's requests or results.
 type Format[T any] struct {
-	Size   func(*T) int // of what Append appends, within a few dozen bytes per field
+	Size   func(*T) int // estimates what Append appends, within a few dozen bytes per field
 	Append func([]byte, *T) ([]byte, error)
-	Parse  func([]byte) (T, error) // keeps nothing of the bytes
+	Parse  func([]byte) (T, error) // must not retain its argument
 }
 
-// Caller is the calling side of a method, until its link breaks.
+// Caller is the calling side of a method. It is usable until its link breaks.
 type Caller[Req, Res any] struct {
 	calls[Res]
 	method *Method[Req, Res]
-	spare  sync.Pool // of channels of answers
+	spare  sync.Pool // reusable response channels
 }
 
-// NewCaller gives the Caller of a method over a link, which it closes when that breaks.
-// Who closes the link ends it.
+// NewCaller returns a Caller for m that uses conn as its link. The Caller closes conn when the link breaks. Close conn
+// to stop the Caller.
 func NewCaller[Req, Res any](conn net.Conn, m *Method[Req, Res]) *Caller[Req, Res] {
-	c := &Caller[Req, Res]{method: m, calls: calls[Res]{parse: m.Result.Parse, waiting: map[uint64]waiting[Res]{}, broken: make(chan struct{})}}
+	c := &Caller[Req, Res]{
+		method: m,
+		calls:  calls[Res]{parse: m.Result.Parse, waiting: map[uint64]waiting[Res]{}, broken: make(chan struct{})},
+	}
 	c.link = newLink(conn)
 	c.out = newOutbox(c.link)
 	c.out.ordered = m.Ordered
@@ -47,7 +49,7 @@ func NewCaller[Req, Res any](conn net.Conn, m *Method[Req, Res]) *Caller[Req, Re
 	return c
 }
 
-// Last returns once the link has broken, with the reason, or ctx has ended, with nil.
+// Last blocks until the link breaks and returns the reason. It returns nil if ctx is done first.
 func (s *calls[Res]) Last(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
@@ -57,9 +59,11 @@ func (s *calls[Res]) Last(ctx context.Context) error {
 	}
 }
 
-// Call makes one call. It returns when ctx ends, whether or not the other side answers,
-// and the other side is told. Errors: those of the other side; errs.Unavailable, from
-// nowhere else, for a call that was surely not sent; and what Settled tells from these.
+// Call makes a call and waits for the response. If ctx is done first, Call returns and cancels the call on the other
+// side.
+//
+// It returns the other side's error, or errs.Unavailable if the call was definitely not sent. Use Settled to
+// distinguish these from errors that leave the outcome unknown.
 func (c *Caller[Req, Res]) Call(ctx context.Context, req *Req) (res Res, err error) {
 	if err := ctx.Err(); err != nil {
 		return res, unsent(err)
@@ -76,7 +80,7 @@ func (c *Caller[Req, Res]) Call(ctx context.Context, req *Req) (res Res, err err
 	if !ok {
 		got = make(chan answered[Res], 1)
 	}
-	defer c.spare.Put(got) // nobody sends to it any more
+	defer c.spare.Put(got) // no send on got is pending by then
 	number, err := c.send(&out, timeout, waiting[Res]{answered: got})
 	if err != nil {
 		return res, unsent(err)
@@ -93,9 +97,9 @@ func (c *Caller[Req, Res]) Call(ctx context.Context, req *Req) (res Res, err err
 	}
 }
 
-// Begin makes one call and does not wait for its answer: done gets what Call would give
-// under a context without end, on the goroutine that reads all answers, or on the caller's
-// where the call cannot be sent. It may begin other calls, and may not wait for one.
+// Begin starts a call without a deadline and does not wait for the response. It passes the results that Call would
+// return to done. done runs on the goroutine that reads all responses, or on the calling goroutine if the call cannot
+// be sent. It may start other calls but must not wait for one.
 func (c *Caller[Req, Res]) Begin(req *Req, done func(Res, error)) {
 	var none Res
 	out, err := pack(context.Background(), c.out, &c.method.Req, req)
@@ -108,29 +112,29 @@ func (c *Caller[Req, Res]) Begin(req *Req, done func(Res, error)) {
 	}
 }
 
-// unsent is the error of a call that the other side never gets.
+// unsent returns the error for a call that never reaches the other side.
 func unsent(err error) error {
 	return &errs.Error{Kind: errs.Unavailable, Op: "link", Err: err}
 }
 
-// calls is what a Caller does with its link.
+// calls tracks the pending calls on a Caller's link.
 type calls[Res any] struct {
 	link    *link
-	out     *outbox // with its mu, which holds also:
-	last    uint64  // the number of the newest call
+	out     *outbox // out.mu also guards last, waiting and err
+	last    uint64  // the number of the most recent call
 	waiting map[uint64]waiting[Res]
-	err     error // that broke the link
+	err     error // the reason why the link broke
 
 	broken chan struct{} // closed once err is set
 	parse  func([]byte) (Res, error)
 }
 
-// waiting is who waits for an answer: one of answered and done.
+// waiting is a pending call. Exactly one of answered and done is set.
 type waiting[Res any] struct {
-	answered chan<- answered[Res] // holds one
+	answered chan<- answered[Res] // has capacity 1
 	done     func(Res, error)
 	lane     *lane
-	frame    uint64 // of the lane
+	frame    uint64 // the number of the call's frame in lane
 }
 
 func (w *waiting[Res]) notify(a answered[Res]) {
@@ -146,7 +150,7 @@ type answered[Res any] struct {
 	err    error
 }
 
-// send sends a call whose answer w gets, or gives the error that broke the link.
+// send sends a call and registers w for its response. If the link is broken, it returns the reason.
 func (s *calls[Res]) send(out *sealed, timeout time.Duration, w waiting[Res]) (number uint64, err error) {
 	s.out.mu.Lock()
 	if s.err != nil {
@@ -159,7 +163,7 @@ func (s *calls[Res]) send(out *sealed, timeout time.Duration, w waiting[Res]) (n
 	out.part = seal(*out.buffer, fieldMessage, number, timeout)
 	w.lane, w.frame = out.lane, s.out.put(out)
 	s.waiting[number] = w
-	lead, alone := s.out.lead(), s.out.ordered || len(s.waiting) == 1 // who begins ordered calls has gathered already
+	lead, alone := s.out.lead(), s.out.ordered || len(s.waiting) == 1 // ordered calls are already batched
 	s.out.mu.Unlock()
 	if lead {
 		s.out.send(alone)
@@ -167,8 +171,8 @@ func (s *calls[Res]) send(out *sealed, timeout time.Duration, w waiting[Res]) (n
 	return number, nil
 }
 
-// forget frees what a call holds on both sides. It gives false where the answer is there
-// or just coming.
+// forget cancels a call and releases its resources on both sides. It returns false if the response has been or is being
+// delivered.
 func (s *calls[Res]) forget(number uint64) bool {
 	s.out.mu.Lock()
 	w, ok := s.waiting[number]
@@ -186,14 +190,14 @@ func (s *calls[Res]) forget(number uint64) bool {
 	return true
 }
 
-// answer gives an answer to who waits for it.
+// answer delivers a response to the pending call.
 func (s *calls[Res]) answer(p part) error {
 	s.out.mu.Lock()
 	w, ok := s.waiting[p.call]
 	delete(s.waiting, p.call)
 	s.out.mu.Unlock()
 	if !ok {
-		return nil // who called waits no more
+		return nil // the call was canceled
 	}
 	var a answered[Res]
 	var err error
@@ -209,7 +213,7 @@ func (s *calls[Res]) answer(p part) error {
 	return nil
 }
 
-// lostAnswer is the error of a call that was sent and whose answer cannot come.
+// lostAnswer returns the error for a call that was sent but whose response is lost.
 func lostAnswer(err error) error {
 	return &errs.Error{Kind: errs.Unavailable, Op: "link", Err: connectionError{err}}
 }
@@ -223,7 +227,7 @@ func (s *calls[Res]) failAll(err error) {
 	waiting := s.waiting
 	s.waiting = nil
 	s.out.mu.Unlock()
-	close(s.broken) // first: who hears that an outcome is open must not ask this process what it is
+	close(s.broken) // close first: a caller told of an unknown outcome must not query this process for it
 	for _, w := range waiting {
 		a := answered[Res]{err: lostAnswer(s.err)}
 		if w.frame > w.lane.handed {

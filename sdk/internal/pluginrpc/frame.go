@@ -11,36 +11,36 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// A frame is a message that has parts alone: from who calls, calls and what became of his interest in them;
-// from who answers, answers in any order.
+// A frame is a protobuf message that consists only of parts. The calling side sends calls and cancellations; the
+// serving side sends responses in any order.
 const fieldParts = 1
 
-// The numbers of the fields of a part.
+// Field numbers of a part.
 const (
-	fieldCall    = 1 // its number; one link gives no number twice
-	fieldMessage = 2 // the call, or its result; absent where all its fields are zero
-	fieldTimeout = 3 // of a call, how many microseconds it may take; absent: as long as the link
-	fieldGone    = 4 // who calls waits no more
-	fieldStatus  = 5 // of an answer that is an error: google.rpc.Status
+	fieldCall    = 1 // the call number, unique within a link
+	fieldMessage = 2 // the request or the result; absent if all its fields are zero
+	fieldTimeout = 3 // the call's timeout in microseconds; absent if it has none
+	fieldGone    = 4 // set if the caller has canceled the call
+	fieldStatus  = 5 // the error of a failed call, as a google.rpc.Status
 )
 
-// prefix is the bytes before a frame: its length, big-endian.
+// prefix is the size in bytes of the big-endian length that precedes a frame.
 const prefix = 4
 
-// headroom is the most bytes of a part before its message or status, and the prefix.
+// headroom is the maximum number of bytes before a part's message or status, including the frame prefix.
 const headroom = 48 + prefix
 
-// buffers keeps what frames and messages are encoded into.
+// buffers pools the encoding buffers of frames and messages.
 var buffers = &bufferPool{}
 
 type bufferPool struct{ pool sync.Pool }
 
 const (
 	minBuffer = 4 << 10
-	maxBuffer = 64 << 10 // what is larger is left to the collector
+	maxBuffer = 64 << 10 // larger buffers are left to the garbage collector
 )
 
-// Get gives a buffer of n bytes.
+// Get returns a buffer of n bytes.
 func (p *bufferPool) Get(n int) *[]byte {
 	if b, ok := p.pool.Get().(*[]byte); ok && cap(*b) >= n {
 		*b = (*b)[:n]
@@ -50,14 +50,14 @@ func (p *bufferPool) Get(n int) *[]byte {
 	return &b
 }
 
-// Put takes a buffer that nobody uses any more.
+// Put returns an unused buffer to the pool.
 func (p *bufferPool) Put(b *[]byte) {
 	if cap(*b) >= minBuffer && cap(*b) <= maxBuffer {
 		p.pool.Put(b)
 	}
 }
 
-// part is one call, one answer, or that nobody waits for an answer any more.
+// part is one call, response or cancellation within a frame.
 type part struct {
 	call            uint64
 	timeout         time.Duration
@@ -65,13 +65,13 @@ type part struct {
 	message, status []byte
 }
 
-// seal makes a part of b, whose first headroom bytes are free and whose others are a
-// message or a status. It gives the end of b that is the part, its length before it.
+// seal turns b into a part in place. b must hold headroom unused bytes followed by a message or a status. seal returns
+// the suffix of b that holds the part, including its tag and length.
 func seal(b []byte, field protowire.Number, call uint64, timeout time.Duration) []byte {
 	var space [2 * headroom]byte
 	inner := AppendNumber(space[:0], fieldCall, call)
 	if timeout > 0 {
-		inner = AppendNumber(inner, fieldTimeout, uint64(timeout/time.Microsecond)+1) // up: a deadline is never 0
+		inner = AppendNumber(inner, fieldTimeout, uint64(timeout/time.Microsecond)+1) // round up, because 0 means no timeout
 	}
 	n := len(b) - headroom
 	if n > 0 {
@@ -85,14 +85,14 @@ func seal(b []byte, field protowire.Number, call uint64, timeout time.Duration) 
 	return b[start:]
 }
 
-// appendGone appends the part that says that nobody waits for a call any more.
+// appendGone appends a part that cancels a call.
 func appendGone(b []byte, call uint64) []byte {
 	var space [headroom]byte
 	inner := AppendNumber(AppendNumber(space[:0], fieldCall, call), fieldGone, 1)
 	return protowire.AppendBytes(protowire.AppendTag(b, fieldParts, protowire.BytesType), inner)
 }
 
-// nextPart takes the first part of a frame. What it gives lies in b.
+// nextPart parses the first part of a frame. The results alias b.
 func nextPart(b []byte) (p part, rest []byte, err error) {
 	r := Reader{B: b}
 	if r.Next() != fieldParts {
@@ -119,15 +119,14 @@ func nextPart(b []byte) (p part, rest []byte, err error) {
 }
 
 const (
-	// readSize is how many bytes are read at once, and kept for it: a frame of small
-	// messages, and the beginning of what comes behind.
+	// readSize is the size of the reusable read buffer. It holds a frame of small messages and the start of the next.
 	readSize = 64 << 10
-	// trusted is up to which size a frame has its memory before its bytes are there.
-	trusted = 1<<20 + 64<<10 // an answer of the most bytes, and its headers
+	// trusted is the maximum number of bytes allocated for a frame before its data has arrived.
+	trusted = 1<<20 + 64<<10 // the largest response plus its headers
 )
 
-// receive reads frames and gives each of their parts to take, until one of the two
-// fails. Behind those that came at once it calls taken.
+// receive reads frames and passes each part to take until either the read or take fails. It calls taken after the parts
+// of each read.
 func receive(r io.Reader, take func(part) error, taken func()) error {
 	space := make([]byte, readSize)
 	for b, n := space, 0; ; {
@@ -145,7 +144,7 @@ func receive(r io.Reader, take func(part) error, taken func()) error {
 			continue
 		}
 		rest := b[used:n]
-		size, _ := sizeOfFrame(rest) // takeFrames has seen it
+		size, _ := sizeOfFrame(rest) // takeFrames has already checked the size
 		if b = space; size > len(b) {
 			b = make([]byte, min(size, max(trusted, 2*n)))
 		}
@@ -153,8 +152,7 @@ func receive(r io.Reader, take func(part) error, taken func()) error {
 	}
 }
 
-// takeFrames gives the parts of those frames to take that are whole, and says how many
-// bytes these have.
+// takeFrames passes the parts of all complete frames in b to take and returns the number of bytes consumed.
 func takeFrames(b []byte, take func(part) error) (used int, err error) {
 	for {
 		size, err := sizeOfFrame(b[used:])
@@ -175,7 +173,7 @@ func takeFrames(b []byte, take func(part) error) (used int, err error) {
 	}
 }
 
-// sizeOfFrame is the bytes of the frame with which b begins and of its prefix, 0 where that is not there.
+// sizeOfFrame returns the size of the first frame in b including its prefix, or 0 if the prefix is incomplete.
 func sizeOfFrame(b []byte) (int, error) {
 	if len(b) < prefix {
 		return 0, nil
@@ -187,5 +185,5 @@ func sizeOfFrame(b []byte) (int, error) {
 	return prefix + int(n), nil
 }
 
-// finish writes the prefix of a frame that is whole.
+// finish writes the length prefix of a complete frame.
 func finish(b []byte) { binary.BigEndian.PutUint32(b, uint32(len(b)-prefix)) }

@@ -1,6 +1,5 @@
-// Package pluginrpc is what the RPC packages of all contracts share: gRPC options, the
-// translation of errors, and the part of every plugin that plugin.Plugin
-// describes. Plugin authors never meet it.
+// Package pluginrpc implements what the RPC packages of all plugin kinds share: gRPC options, links for frequent calls,
+// error translation, and the plugin.Plugin service. Plugin authors do not use it directly.
 package pluginrpc
 
 import (
@@ -20,9 +19,8 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// MaxMessage is the largest gRPC message between a kernel and its plugins, in
-// bytes: a full page of the largest log entries, with room to spare. gRPC's own
-// limit is 4 MiB.
+// MaxMessage is the maximum size in bytes of a message between the kernel and a plugin. It comfortably fits a full page
+// of maximum-size log entries. gRPC's default limit is 4 MiB.
 const MaxMessage = 128 << 20
 
 // The calling side uses fixed flow control windows, in bytes. By default gRPC grows them up to
@@ -32,10 +30,10 @@ const (
 	connWindow   = 16 << 20
 )
 
-// maxFrame is the largest frame of a link: the largest message and its number.
+// maxFrame is the maximum frame size on a link: the largest message plus its header.
 const maxFrame = MaxMessage + headroom
 
-// NewServer gives the gRPC server of one side of a plugin's connection.
+// NewServer returns the gRPC server for one side of a plugin connection.
 func NewServer(opts []grpc.ServerOption) *grpc.Server {
 	return grpc.NewServer(append(opts,
 		grpc.MaxRecvMsgSize(MaxMessage),
@@ -46,7 +44,7 @@ func NewServer(opts []grpc.ServerOption) *grpc.Server {
 	)...)
 }
 
-// DialOptions are the options of the calling side.
+// DialOptions returns the gRPC options for the calling side.
 func DialOptions() []grpc.DialOption {
 	return []grpc.DialOption{
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(MaxMessage), grpc.MaxCallSendMsgSize(MaxMessage)),
@@ -56,8 +54,8 @@ func DialOptions() []grpc.DialOption {
 	}
 }
 
-// serveUnary turns a handler's error into a status that keeps its kind, and a
-// panic into an Internal error: without it one bad call would end the process.
+// serveUnary converts a handler's error to a status that preserves its kind. It converts a panic to an errs.Internal
+// error, so that one bad call does not crash the process.
 func serveUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (reply any, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -78,20 +76,21 @@ func serveStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, nex
 	return next(srv, ss)
 }
 
-// Panicked logs a panic that was recovered, with its stack, and gives it as an error. The
-// deferred function that recovers it calls this: the stack is gone once that returns.
+// Panicked logs a recovered panic with its stack trace and returns it as an error. Call it from the deferred function
+// that recovered, because the stack is unwound once that function returns.
 func Panicked(method string, r any) error {
 	slog.Error("a handler panicked", "method", method, "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 	return &errs.Error{Kind: errs.Internal, Op: method, Err: fmt.Errorf("panic: %v", r)}
 }
 
-func callUnary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func callUnary(
+	ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption,
+) error {
 	return FromStatus(invoke(ctx, method, req, reply, cc, opts...))
 }
 
-// ToStatus gives err as a gRPC status with an Error message as its detail.
-// What gRPC itself made passes unchanged, but not where it is the cause of an
-// *errs.Error: that one says what it means here.
+// ToStatus converts err to a gRPC status with a Failure as its detail. An error created by gRPC passes through
+// unchanged, unless an *errs.Error wraps it; the wrapper then takes precedence.
 func ToStatus(err error) error {
 	if err == nil {
 		return nil
@@ -103,7 +102,7 @@ func ToStatus(err error) error {
 	case !ok:
 		if s, ok := status.FromError(err); ok {
 			p := s.Proto()
-			p.Message = clean(p.GetMessage()) // what wraps it may be any bytes
+			p.Message = clean(p.GetMessage()) // a wrapping error may add invalid UTF-8
 			return status.ErrorProto(p)
 		}
 	}
@@ -116,10 +115,10 @@ func ToStatus(err error) error {
 	return status.ErrorProto(&spb.Status{Code: int32(e.GRPCCode()), Message: clean(e.Text()), Details: []*anypb.Any{detail}})
 }
 
-// errorType names a Failure among the details of a status.
+// errorType is the type URL of a Failure in the details of a status.
 const errorType = "station/failure"
 
-// contextual gives err as an *errs.Error, with the kinds that fit the errors of a context.
+// contextual converts err to an *errs.Error, mapping context errors to the matching kinds.
 func contextual(err error) *errs.Error {
 	if errs.KindOf(err) == errs.Internal {
 		switch status.FromContextError(err).Code() {
@@ -132,9 +131,8 @@ func contextual(err error) *errs.Error {
 	return errs.From(err)
 }
 
-// FromStatus gives an error that came over gRPC as an *errs.Error. One without
-// our detail was made by gRPC: the other process is gone, the deadline passed,
-// or the message was too large.
+// FromStatus converts an error received over gRPC to an *errs.Error. A status without a Failure detail comes from gRPC
+// itself: the other process is gone, the deadline passed, or the message was too large.
 func FromStatus(err error) error {
 	if err == nil {
 		return nil
@@ -164,15 +162,15 @@ func FromStatus(err error) error {
 	return &errs.Error{Kind: kind, Op: "grpc", Err: connectionError{err}}
 }
 
-// connectionError marks what the connection to another process gave, and not
-// that process. The mark does not travel further.
+// connectionError marks an error that came from the connection rather than from the other process. The mark is not
+// preserved when the error is sent on.
 type connectionError struct{ error }
 
-// Unwrap gives gRPC's own error.
+// Unwrap returns the underlying error.
 func (e connectionError) Unwrap() error { return e.error }
 
-// Lost gives the error of a call that may have changed something: what is neither the
-// other side's own answer nor about a call that was surely not sent leaves that open.
+// Lost returns the error to report for a call that may have had side effects. It wraps err in errs.Unknown unless err
+// came from the other side or the call was definitely not sent.
 func Lost(err error, op string) error {
 	if err != nil && !Settled(err) && !errs.Is(err, errs.TooLarge) {
 		return &errs.Error{Kind: errs.Unknown, Op: op, Err: err}
@@ -180,12 +178,12 @@ func Lost(err error, op string) error {
 	return err
 }
 
-// Settled reports whether err leaves nothing open: the other process made it itself, or
-// the call was surely not sent. What the connection makes of a call leaves that open.
+// Settled reports whether the outcome of a call that returned err is known: either the other process returned err, or
+// the call was definitely not sent. It returns false for connection errors.
 func Settled(err error) bool {
 	_, connection := errors.AsType[connectionError](err)
 	return !connection
 }
 
-// clean gives text that the status of gRPC can hold: a script's error may be any bytes.
+// clean replaces invalid UTF-8, which a gRPC status cannot hold. A script's error may contain arbitrary bytes.
 func clean(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }

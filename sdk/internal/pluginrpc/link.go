@@ -13,10 +13,10 @@ import (
 	"github.com/dbbasic/station/sdk/socket"
 )
 
-// NewLink gives the two ends of a new connection: the kernel's own, and the one that a
-// plugin's process gets. It has no name that anybody else could use, and ends with either process.
+// NewLink creates a socket pair and returns the kernel's end and the end to pass to a plugin process. The link has no
+// address that another process could connect to, and it closes when either process exits.
 func NewLink() (kernel *net.UnixConn, plugin *os.File, err error) {
-	syscall.ForkLock.RLock() // a process that is started meanwhile must not inherit them
+	syscall.ForkLock.RLock() // a concurrently started process must not inherit the descriptors
 	ends, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0)
 	if err == nil {
 		syscall.CloseOnExec(ends[0])
@@ -33,7 +33,7 @@ func NewLink() (kernel *net.UnixConn, plugin *os.File, err error) {
 	return kernel, plugin, nil
 }
 
-// OpenLink gives the connection that a file is, and closes the file.
+// OpenLink returns the Unix connection that f represents. It closes f.
 func OpenLink(f *os.File) (*net.UnixConn, error) {
 	defer f.Close() //nolint:errcheck // FileConn works on a copy of the descriptor
 	conn, err := net.FileConn(f)
@@ -46,20 +46,20 @@ func OpenLink(f *os.File) (*net.UnixConn, error) {
 	return nil, errors.Join(fmt.Errorf("it is a socket of %s, not of a link", conn.LocalAddr().Network()), conn.Close())
 }
 
-// writeTime is how long the other side may take for a frame, over a connection to another machine.
-// A plugin's process that hangs is ended instead.
+// writeTime is the timeout for writing a frame to another machine. Local links have no timeout, because the kernel
+// kills a plugin process that hangs.
 const writeTime = 10 * time.Second
 
-// link is one side's end of a connection. A write that fails closes it, so that the
-// goroutine that reads says why and ends all calls.
+// link is one end of a connection. A failed write closes it, so that the reading goroutine reports the error and fails
+// all calls.
 type link struct {
 	conn  net.Conn
-	some  func([]byte) (int, error) // writes what fits without waiting; nil where conn cannot, such as with TLS
+	some  func([]byte) (int, error) // non-blocking write; nil if conn does not support it, as with TLS
 	close func()
 }
 
 func newLink(conn net.Conn) *link {
-	l := &link{conn: conn, close: sync.OnceFunc(func() { _ = conn.Close() })} // nothing is lost that is not said elsewhere
+	l := &link{conn: conn, close: sync.OnceFunc(func() { _ = conn.Close() })} // the reader reports any failure
 	if u, ok := conn.(*net.UnixConn); ok {
 		s := socket.New(u)
 		l.conn, l.some = s, s.WriteSome
@@ -67,8 +67,8 @@ func newLink(conn net.Conn) *link {
 	return l
 }
 
-// try implements writer. Where conn writes whole frames only, the outbox has a goroutine do it,
-// so that no caller waits for the other side.
+// try implements writer. If conn has no non-blocking write, try writes nothing. The outbox then writes from a
+// goroutine, so that no caller blocks on the other side.
 func (l *link) try(b []byte) (int, error) {
 	if l.some == nil {
 		return 0, nil
@@ -79,7 +79,7 @@ func (l *link) try(b []byte) (int, error) {
 // Write implements writer.
 func (l *link) Write(b []byte) (int, error) {
 	if l.some == nil {
-		_ = l.conn.SetWriteDeadline(time.Now().Add(writeTime)) // fails where writing does
+		_ = l.conn.SetWriteDeadline(time.Now().Add(writeTime)) // if this fails, so does the write
 	}
 	return l.wrote(l.conn.Write(b))
 }
@@ -94,10 +94,10 @@ func (l *link) wrote(n int, err error) (int, error) {
 // Read implements io.Reader.
 func (l *link) Read(b []byte) (int, error) { return l.conn.Read(b) }
 
-// ErrClosed is how a link ends that one of its sides has closed. Other ends are faults.
+// ErrClosed reports that one side closed the link. A link that ends with any other error has failed.
 var ErrClosed = errors.New("closed")
 
-// broke says why a link has ended, which is no call's end.
+// broke wraps the error that ended a link, to distinguish it from the error of a single call.
 func broke(err error) error {
 	switch {
 	case errors.Is(err, io.EOF):

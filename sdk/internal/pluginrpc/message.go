@@ -9,27 +9,27 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Go's own values travel as CBOR (RFC 8949), with the names of fields. So a side that does not know a field skips it,
-// whatever its place.
+// Go values are encoded as CBOR (RFC 8949) with field names, so a peer skips unknown fields regardless of their
+// position.
 var (
 	encoder = must(cbor.EncOptions{Time: cbor.TimeRFC3339NanoUTC}.EncMode())
 	decoder = must(cbor.DecOptions{
-		MaxArrayElements: math.MaxInt32, MaxMapPairs: math.MaxInt32, // messages are bounded
-		UTF8: cbor.UTF8DecodeInvalid, // what scripts and clients send may be any bytes
+		MaxArrayElements: math.MaxInt32, MaxMapPairs: math.MaxInt32, // the message size is already limited
+		UTF8: cbor.UTF8DecodeInvalid, // strings from scripts and clients may hold arbitrary bytes
 	}.DecMode())
 )
 
 func must[T any](mode T, err error) T {
 	if err != nil {
-		panic(err) // the options stand above
+		panic(err) // the options above are constant
 	}
 	return mode
 }
 
-// Marshal gives a value as a message.
+// Marshal encodes v as a message.
 func Marshal(v any) ([]byte, error) { return encoder.Marshal(v) }
 
-// Unmarshal reads a message, which it keeps nothing of, into what v points to.
+// Unmarshal decodes the message b into the value that v points to. It does not retain b.
 func Unmarshal(b []byte, v any) error {
 	if err := decoder.Unmarshal(b, v); err != nil {
 		return errors.Join(errMalformed, err)
@@ -37,13 +37,13 @@ func Unmarshal(b []byte, v any) error {
 	return nil
 }
 
-// Failure is an *errs.Error that travels. Its cause does as text.
+// Failure is the wire form of an *errs.Error. The cause is sent as a string.
 type Failure struct {
 	errs.Error
 	Cause string
 }
 
-// Fail gives an error for the way.
+// Fail converts e to its wire form.
 func Fail(e *errs.Error) *Failure {
 	f := &Failure{Error: *e}
 	if e.Err != nil {
@@ -52,7 +52,7 @@ func Fail(e *errs.Error) *Failure {
 	return f
 }
 
-// Arrived gives the error that came.
+// Arrived converts a received Failure back to an *errs.Error.
 func (f *Failure) Arrived() *errs.Error {
 	if f.Cause != "" {
 		f.Err = errors.New(f.Cause)

@@ -12,50 +12,48 @@ import (
 )
 
 const (
-	// frameSize is how many bytes of messages are sent together. A message above it goes alone.
+	// frameSize is the maximum number of bytes batched into a frame. A larger message gets a frame of its own.
 	frameSize = 32 << 10
-	// waitingSize is the most bytes that wait in each lane of an outbox. A message
-	// above it waits alone.
+	// waitingSize is the maximum number of bytes queued in each lane. A larger message takes up the whole lane.
 	waitingSize = 1 << 20
-	// maxTurns is the most frames that who puts something sends itself.
+	// maxTurns is the maximum number of frames that a sender writes before it hands over to a background goroutine.
 	maxTurns = 8
 )
 
-// outbox is what one side of a link has to send. Small messages that wait are one
-// frame; large ones have a lane of their own, and the two take turns, so that a small
-// one waits for one large one at most.
+// outbox is the send queue for one side of a link. Queued small messages are batched into a frame. Large messages use a
+// second lane, and the lanes alternate, so a small message waits for at most one large one.
 //
-// Who puts something while nobody writes writes what waits, as much as the connection
-// takes at once: no other goroutine has to wake. A goroutine of its own sends what is left.
+// If no write is in progress, the goroutine that queues a message writes as much of the queue as the connection accepts
+// without blocking. This avoids waking another goroutine. A background goroutine writes the remainder.
 type outbox struct {
 	link    writer
-	limit   int  // bytes of a message
-	ordered bool // all messages take one lane
+	limit   int  // the maximum message size in bytes
+	ordered bool // if set, all messages use the same lane
 
 	mu      sync.Mutex
 	lanes   [2]lane
 	turn    int
-	writing bool // one goroutine has the link, and looks for more before it leaves
+	writing bool // a goroutine is writing and will check the queue before it stops
 	closed  bool
-	rest    sync.WaitGroup // the goroutine that waits for the connection, if there is one
+	rest    sync.WaitGroup // tracks the background writer, if any
 }
 
 // writer is the connection of an outbox.
 type writer interface {
-	try(b []byte) (int, error) // writes what it can without waiting
+	try(b []byte) (int, error) // writes as much as possible without blocking
 	Write(b []byte) (int, error)
 }
 
 type lane struct {
-	room   *semaphore.Weighted // of the bytes that wait
+	room   *semaphore.Weighted // limits the queued bytes
 	frames []queued
-	begun  uint64 // frames that were made
-	handed uint64 // frames of which the connection may have something
+	begun  uint64 // the number of frames created
+	handed uint64 // the number of frames that may have been written, at least in part
 }
 
 type queued struct {
 	b      *[]byte
-	weight int64 // taken of room
+	weight int64 // the amount acquired from lane.room
 }
 
 func newOutbox(link writer) *outbox {
@@ -66,22 +64,22 @@ func newOutbox(link writer) *outbox {
 	return o
 }
 
-// sealed is a part that has its room in a lane.
+// sealed is an encoded part with room reserved in a lane.
 type sealed struct {
 	lane   *lane
-	buffer *[]byte // has part at its end
+	buffer *[]byte // part is a suffix of this buffer
 	part   []byte
 	weight int64
 }
 
-// reserve waits until there is room for a message of about size bytes. The error is ctx's.
+// reserve waits until there is room for a message of about size bytes. It returns ctx.Err() if ctx is done first.
 func (o *outbox) reserve(ctx context.Context, size int) (sealed, error) {
 	l := &o.lanes[0]
 	if size > frameSize || o.ordered {
 		l = &o.lanes[1]
 	}
 	s := sealed{lane: l, weight: min(int64(headroom+size), waitingSize)}
-	if !l.room.TryAcquire(s.weight) { // where there is room, an answer goes out also if its call has ended
+	if !l.room.TryAcquire(s.weight) { // if there is room, send a response even though ctx is done
 		if err := l.room.Acquire(ctx, s.weight); err != nil {
 			return sealed{}, err
 		}
@@ -91,9 +89,9 @@ func (o *outbox) reserve(ctx context.Context, size int) (sealed, error) {
 	return s, nil
 }
 
-// pack reserves room for v and encodes it there. Errors: errs.Unavailable where ctx ended
-// before there was room; errs.TooLarge; errs.Internal for what cannot be encoded, be it that
-// an author's value panics when it is asked.
+// pack reserves room for v and encodes it. It returns errs.Unavailable if ctx is done before there is room,
+// errs.TooLarge if the message exceeds the limit, and errs.Internal if v cannot be encoded, for example because a
+// plugin's value panics during encoding.
 func pack[T any](ctx context.Context, o *outbox, f *Format[T], v *T) (sealed, error) {
 	size, err := sizeOf(f, v)
 	if err != nil {
@@ -125,14 +123,14 @@ func encode[T any](f *Format[T], b []byte, v *T) (out []byte, err error) {
 	return f.Append(b, v)
 }
 
-// drop gives up what reserve gave.
+// drop releases the room and the buffer that reserve acquired.
 func (s *sealed) drop() {
 	s.lane.room.Release(s.weight)
 	buffers.Put(s.buffer)
 }
 
-// put queues a part, and gives the number of its frame in its lane. It is called with
-// mu held, on an outbox that is not closed; lead comes behind it.
+// put queues a part and returns the number of its frame within the lane. The caller must hold mu and call lead
+// afterward. The outbox must not be closed.
 func (o *outbox) put(s *sealed) uint64 {
 	l := s.lane
 	if len(s.part) > frameSize {
@@ -148,7 +146,7 @@ func (o *outbox) put(s *sealed) uint64 {
 	return l.begun
 }
 
-// open gives the last frame of the lane if it has space for n bytes more, else a new one.
+// open returns the lane's last frame if it has space for n more bytes, and a new frame otherwise.
 func (l *lane) open(n int) *[]byte {
 	if len(l.frames) > 0 {
 		if b := l.frames[len(l.frames)-1].b; len(*b)+n <= frameSize {
@@ -161,16 +159,16 @@ func (l *lane) open(n int) *[]byte {
 	return b
 }
 
-// putGone queues that nobody waits for a call any more, in the lane of the call, behind
-// it: some bytes for which no room is taken, once per call at most. It is called with mu
-// held; lead comes behind it.
+// putGone queues a cancellation. It must use the call's lane so that it arrives after the call. It reserves no room,
+// because it adds only a few bytes, at most once per call. The caller must hold the outbox's mu and call lead
+// afterward.
 func (l *lane) putGone(call uint64) {
 	b := l.open(headroom)
 	*b = appendGone(*b, call)
 }
 
-// lead says that nobody writes, and that who asks now does: send comes behind it, and
-// behind mu, which is held here.
+// lead makes the caller the writer if there is none, and reports whether it did. The caller must hold mu. If lead
+// returns true, the caller must release mu and then call send.
 func (o *outbox) lead() bool {
 	if o.writing || o.closed {
 		return false
@@ -179,8 +177,8 @@ func (o *outbox) lead() bool {
 	return true
 }
 
-// send writes what waits, and never waits itself. Alone says that no other goroutine will
-// soon have something for the same frame; else whoever can run goes first.
+// send writes the queued frames without blocking. alone means that no other goroutine is likely to add to the frame
+// soon. If it is false, send yields first so that more messages share the frame.
 func (o *outbox) send(alone bool) {
 	if !alone {
 		runtime.Gosched()
@@ -197,7 +195,7 @@ func (o *outbox) send(alone bool) {
 		}
 		l.sent(q)
 		if err != nil {
-			return // nobody writes to a connection that is broken
+			return // leave writing set, so that the broken connection gets no more writes
 		}
 	}
 	if l, q := o.dequeue(); l != nil {
@@ -205,7 +203,7 @@ func (o *outbox) send(alone bool) {
 	}
 }
 
-// leave has a goroutine send a frame, of which n bytes are sent, and what waits behind it.
+// leave starts a background goroutine that writes q from offset n and then drains the queue.
 func (o *outbox) leave(l *lane, q queued, n int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -225,13 +223,14 @@ func (o *outbox) leave(l *lane, q queued, n int) {
 	})
 }
 
-// sent gives free what a frame holds.
+// sent releases a frame's room and buffer.
 func (l *lane) sent(q queued) {
 	l.room.Release(q.weight)
 	buffers.Put(q.b)
 }
 
-// dequeue returns the next frame to write. It returns a nil lane if the outbox is empty or closed; the caller then stops writing.
+// dequeue returns the next frame to write. It returns a nil lane if the outbox is empty or closed; the caller then
+// stops writing.
 func (o *outbox) dequeue() (*lane, queued) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -242,7 +241,7 @@ func (o *outbox) dequeue() (*lane, queued) {
 			continue
 		}
 		q := l.frames[0]
-		l.frames = slices.Delete(l.frames, 0, 1) // there are a few dozen at most
+		l.frames = slices.Delete(l.frames, 0, 1) // the queue holds a few dozen frames at most
 		l.handed++
 		finish(*q.b)
 		return l, q
@@ -251,7 +250,7 @@ func (o *outbox) dequeue() (*lane, queued) {
 	return nil, queued{}
 }
 
-// close drops what waits. It is called with mu held, once; the link is closed, too.
+// close discards the queued frames. The caller must hold mu, call it only once, and also close the link.
 func (o *outbox) close() {
 	o.closed = true
 	for i := range o.lanes {

@@ -11,7 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// values sends Go's own values over gRPC.
+// values is a gRPC codec that encodes Go values with Marshal.
 type values struct{}
 
 func init() { encoding.RegisterCodecV2(values{}) }
@@ -19,7 +19,7 @@ func init() { encoding.RegisterCodecV2(values{}) }
 // Name implements encoding.CodecV2.
 func (values) Name() string { return "values" }
 
-// Marshal implements encoding.CodecV2. V points to the value.
+// Marshal implements encoding.CodecV2. v is a pointer to the value.
 func (values) Marshal(v any) (mem.BufferSlice, error) {
 	b, err := Marshal(v)
 	return mem.BufferSlice{mem.SliceBuffer(b)}, err
@@ -32,15 +32,16 @@ func (values) Unmarshal(data mem.BufferSlice, v any) error {
 	return Unmarshal(b.ReadOnlyData(), v)
 }
 
-// Nothing stands for what a method does not take or give.
+// Nothing is the placeholder type for an empty request or response.
 type Nothing = bool
 
-// Service is a service of gRPC with methods that Handle gives.
+// Service returns the description of a gRPC service whose methods were created by Handle.
 func Service(name string, methods ...grpc.MethodDesc) *grpc.ServiceDesc {
 	return &grpc.ServiceDesc{ServiceName: name, HandlerType: (*any)(nil), Methods: methods}
 }
 
-// Handle gives a method of a Service that a P serves. It takes a Q and gives an A. Do may be a method of P itself.
+// Handle returns a unary method for a Service implemented by a P, with request type Q and response type A. do may be a
+// method expression of P.
 func Handle[P, Q, A any](name string, do func(P, context.Context, Q) (A, error)) grpc.MethodDesc {
 	handler := func(p any, ctx context.Context, read func(any) error, around grpc.UnaryServerInterceptor) (any, error) {
 		var q Q
@@ -56,8 +57,10 @@ func Handle[P, Q, A any](name string, do func(P, context.Context, Q) (A, error))
 	return grpc.MethodDesc{MethodName: name, Handler: handler}
 }
 
-// Ask calls a method of a Service.
-func Ask[A, Q any](ctx context.Context, conn grpc.ClientConnInterface, service *grpc.ServiceDesc, method string, question Q) (answer A, err error) {
+// Ask calls a unary method of a Service and returns its response.
+func Ask[A, Q any](
+	ctx context.Context, conn grpc.ClientConnInterface, service *grpc.ServiceDesc, method string, question Q,
+) (answer A, err error) {
 	err = conn.Invoke(ctx, pathOf(service, method), &question, &answer, asValues)
 	return answer, err
 }
@@ -68,17 +71,19 @@ func pathOf(service *grpc.ServiceDesc, method string) string {
 
 var asValues = grpc.CallContentSubtype(values{}.Name())
 
-// Open begins a call of a Service that goes on: both sides may send and receive several messages. What they
-// pass points to the message. The call ends with ctx. Errors are those of gRPC, for FromStatus.
-func Open[Q any](ctx context.Context, conn grpc.ClientConnInterface, service *grpc.ServiceDesc, method string, question Q) (grpc.ClientStream, error) {
+// Open starts a bidirectional stream and sends question as its first message. Both sides must pass pointers to SendMsg
+// and RecvMsg. The stream ends when ctx is done. Errors are raw gRPC errors; convert them with FromStatus.
+func Open[Q any](
+	ctx context.Context, conn grpc.ClientConnInterface, service *grpc.ServiceDesc, method string, question Q,
+) (grpc.ClientStream, error) {
 	s, err := conn.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, pathOf(service, method), asValues)
 	if err == nil {
-		_ = s.SendMsg(&question) // where it fails, receiving says why
+		_ = s.SendMsg(&question) // RecvMsg reports any failure
 	}
 	return s, err
 }
 
-// HandleOpen gives the method that Open calls.
+// HandleOpen returns a streaming method for Open to call.
 func HandleOpen[P, Q any](name string, do func(P, Q, grpc.ServerStream) error) grpc.StreamDesc {
 	handler := func(p any, s grpc.ServerStream) error {
 		var q Q
@@ -90,10 +95,10 @@ func HandleOpen[P, Q any](name string, do func(P, Q, grpc.ServerStream) error) g
 	return grpc.StreamDesc{StreamName: name, Handler: handler, ServerStreams: true, ClientStreams: true}
 }
 
-// Down is the connection to a plugin of that kind whose process is down.
+// Down is a stand-in for the connection to a plugin whose process is down. Its value is the plugin kind.
 type Down string
 
-// Error is that of a call which was not sent.
+// Error returns the errs.Unavailable error for a call to method that was not sent.
 func (d Down) Error(method string) error {
 	e := errs.New(errs.Unavailable, string(d)+"_down", "The %s plugin is down and is being started again; nothing was changed.", d)
 	e.Op = string(d) + "." + method

@@ -6,21 +6,21 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// errMalformed is bytes that are no message.
+// errMalformed reports bytes that are not a valid message.
 var errMalformed = errors.New("the other side sent what is no message")
 
-// Reader takes the fields of an encoded message one after the other:
+// Reader iterates over the fields of a protobuf-encoded message:
 //
 //	for field := r.Next(); field != 0; field = r.Next() { switch field { … default: r.Skip() } }
 //
-// After bytes that are no message it gives no more fields, and Err says so.
+// After malformed input, Next returns 0 and Err returns an error.
 type Reader struct {
-	B   []byte // what is left
+	B   []byte // the unread bytes
 	typ protowire.Type
 	bad bool
 }
 
-// Next gives the number of the next field, 0 at the end.
+// Next returns the number of the next field, or 0 at the end.
 func (r *Reader) Next() protowire.Number {
 	if len(r.B) == 0 || r.bad {
 		return 0
@@ -42,7 +42,7 @@ func (r *Reader) advance(n int) bool {
 	return true
 }
 
-// Number takes a field that is a number; a signed one is converted.
+// Number reads a varint field. The caller converts the result if the field is signed.
 func (r *Reader) Number() uint64 {
 	if r.typ != protowire.VarintType {
 		r.advance(-1)
@@ -53,7 +53,7 @@ func (r *Reader) Number() uint64 {
 	return v
 }
 
-// Bytes takes a field of bytes, which lie in B.
+// Bytes reads a bytes field. The result aliases B.
 func (r *Reader) Bytes() []byte {
 	if r.typ != protowire.BytesType {
 		r.advance(-1)
@@ -64,7 +64,7 @@ func (r *Reader) Bytes() []byte {
 	return v
 }
 
-// Copy takes a field of bytes as bytes of its own, nil where there are none.
+// Copy reads a bytes field and returns a copy, or nil if the field is empty.
 func (r *Reader) Copy() []byte {
 	b := r.Bytes()
 	if len(b) == 0 {
@@ -73,12 +73,12 @@ func (r *Reader) Copy() []byte {
 	return append([]byte(nil), b...)
 }
 
-// Skip passes over a field that a newer side may know.
+// Skip skips an unknown field, which a newer peer may have sent.
 func (r *Reader) Skip() {
 	r.advance(protowire.ConsumeFieldValue(0, r.typ, r.B))
 }
 
-// Err says whether what was read was a message.
+// Err returns an error if the input read so far was malformed.
 func (r *Reader) Err() error {
 	if r.bad {
 		return errMalformed
@@ -86,7 +86,7 @@ func (r *Reader) Err() error {
 	return nil
 }
 
-// AppendNumber appends a field, but not one of 0.
+// AppendNumber appends a varint field unless v is 0.
 func AppendNumber(b []byte, field protowire.Number, v uint64) []byte {
 	if v == 0 {
 		return b
@@ -94,7 +94,7 @@ func AppendNumber(b []byte, field protowire.Number, v uint64) []byte {
 	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), v)
 }
 
-// AppendText appends a field of bytes, but not an empty one.
+// AppendText appends a bytes field unless v is empty.
 func AppendText[T ~string | ~[]byte](b []byte, field protowire.Number, v T) []byte {
 	if len(v) == 0 {
 		return b
@@ -103,7 +103,7 @@ func AppendText[T ~string | ~[]byte](b []byte, field protowire.Number, v T) []by
 	return append(b, v...)
 }
 
-// AppendTexts appends a field that repeats, empty ones too.
+// AppendTexts appends a repeated string field, including its empty elements.
 func AppendTexts[T ~string](b []byte, field protowire.Number, list []T) []byte {
 	for _, v := range list {
 		b = protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), string(v))
