@@ -7,8 +7,7 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Beside does some work while several goroutines look at it, again and again, and gives what
-// the first of them found wrong.
+// Beside runs work while several goroutines call look repeatedly. It returns the first error from look.
 func Beside(work func(), look func() error) (err error) {
 	var done atomic.Bool
 	var lookers errgroup.Group
@@ -19,12 +18,12 @@ func Beside(work func(), look func() error) (err error) {
 				if err := look(); err != nil {
 					return err
 				}
-				time.Sleep(time.Since(began)) // the work needs processors, too
+				time.Sleep(time.Since(began)) // leave CPU time for work
 			}
 			return nil
 		})
 	}
-	defer func() { // also where the work ends its test
+	defer func() { // also runs if work calls Fatal
 		done.Store(true)
 		err = lookers.Wait()
 	}()

@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// checkMetrics checks what a plugin reports before and after some work.
+// checkMetrics checks a plugin's metrics before and after work.
 func checkMetrics(ctx context.Context, v Verdict, p plugin.Plugin, work func()) {
 	v.Helper()
 	before := metrics(ctx, v, p)
@@ -16,7 +16,8 @@ func checkMetrics(ctx context.Context, v Verdict, p plugin.Plugin, work func()) 
 	after := metrics(ctx, v, p)
 	for _, f := range before {
 		i := slices.IndexFunc(after, func(g plugin.Metric) bool { return g.Name == f.Name })
-		if i < 0 || after[i].Type != f.Type || after[i].Help != f.Help || after[i].Label != f.Label || !slices.Equal(after[i].Bounds, f.Bounds) {
+		if i < 0 || after[i].Type != f.Type || after[i].Help != f.Help ||
+			after[i].Label != f.Label || !slices.Equal(after[i].Bounds, f.Bounds) {
 			v.Errorf("Metrics() has %q no more, or it has become another", f.Name)
 			continue
 		}
@@ -32,7 +33,7 @@ func metrics(ctx context.Context, v Verdict, p plugin.Plugin) []plugin.Metric {
 	v.Helper()
 	began := time.Now()
 	list := p.Metrics(ctx)
-	if took := time.Since(began); took > 20*time.Second { // on a busy machine, a thousand times what it should take
+	if took := time.Since(began); took > 20*time.Second { // a thousand times the expected time, for busy machines
 		v.Errorf("Metrics() took %v: it answers within milliseconds", took)
 	}
 	if err := plugin.CheckMetrics(list); err != nil {
@@ -41,7 +42,7 @@ func metrics(ctx context.Context, v Verdict, p plugin.Plugin) []plugin.Metric {
 	return list
 }
 
-// fell reports whether a sample that must not fall has fallen or is gone.
+// fell reports whether a monotonic sample has decreased or disappeared.
 func fell(was plugin.Sample, now []plugin.Sample) bool {
 	for _, s := range now {
 		if s.Label != was.Label {

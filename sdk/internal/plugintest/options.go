@@ -9,18 +9,19 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Verdict is what the check of a law reports to: a *testing.T, or in the tests of the suites what
-// stands for one. A check ends by Fatalf or by returning.
+// Verdict receives the failures of a conformance check. It is a *testing.T, or a fake when the suites themselves are
+// tested. A check ends by calling Fatalf or by returning.
 type Verdict interface {
 	Helper()
 	Errorf(format string, args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// Check checks what all plugins have in common: who they say they are, their options, and the
-// metrics of one that is configured, before and after some work. Fresh gives a plugin that waits
-// for Configure, which c can be given to.
-func Check(ctx context.Context, v Verdict, kind plugin.Kind, fresh func() plugin.Plugin, c plugin.Config, configured plugin.Plugin, work func()) {
+// Check verifies the behavior common to all plugins: their Info, their options, and the metrics of configured before
+// and after work. fresh must return an unconfigured plugin that accepts c.
+func Check(
+	ctx context.Context, v Verdict, kind plugin.Kind, fresh func() plugin.Plugin, c plugin.Config, configured plugin.Plugin, work func(),
+) {
 	v.Helper()
 	if i := configured.Info(); i.Name == "" || i.Kind != kind {
 		v.Errorf("Info() gives the name %q and the kind %q, want a name and %q", i.Name, i.Kind, kind)
@@ -29,8 +30,8 @@ func Check(ctx context.Context, v Verdict, kind plugin.Kind, fresh func() plugin
 	checkMetrics(ctx, v, configured, work)
 }
 
-// checkOptions checks what a plugin declares of its options and that Configure
-// holds to it. The options of c are those without which it cannot be configured.
+// checkOptions checks that a plugin's option schema is valid and that Configure enforces it. c.Options holds the
+// required options.
 func checkOptions(ctx context.Context, v Verdict, fresh func() plugin.Plugin, c plugin.Config) {
 	v.Helper()
 	schema := fresh().Info().Options

@@ -1,5 +1,4 @@
-// Package plugintest runs a plugin inside a test process with the whole RPC layer between it
-// and its caller.
+// Package plugintest runs a plugin inside the test process, with the full RPC layer between the plugin and its caller.
 package plugintest
 
 import (
@@ -15,8 +14,8 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// Connect serves a plugin and gives what the kernel's side of it gives at the other end, and
-// what closes both ends. Side gives either, with its end of the link.
+// Connect serves a plugin and returns the kernel's client for it, along with a function that closes both ends. It calls
+// side once for each side, passing that side's end of the link.
 func Connect(t testing.TB, side func(link *net.UnixConn) goplugin.GRPCPlugin) (raw any, disconnect func()) {
 	t.Helper()
 	kernel, plugin := Link(t)
@@ -24,8 +23,9 @@ func Connect(t testing.TB, side func(link *net.UnixConn) goplugin.GRPCPlugin) (r
 	if err := side(plugin).GRPCServer(nil, server); err != nil {
 		t.Fatal(err)
 	}
-	go server.Serve(ln) //nolint:errcheck // it ends with disconnect
-	conn, err := grpc.NewClient("passthrough:plugin", append(pluginrpc.DialOptions(), grpc.WithTransportCredentials(insecure.NewCredentials()),
+	go server.Serve(ln) //nolint:errcheck // disconnect stops it
+	conn, err := grpc.NewClient("passthrough:plugin", append(pluginrpc.DialOptions(),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return ln.DialContext(ctx) }))...)
 	if err != nil {
 		t.Fatal(err)
@@ -41,7 +41,7 @@ func Connect(t testing.TB, side func(link *net.UnixConn) goplugin.GRPCPlugin) (r
 	}
 }
 
-// Link gives the two ends of a link.
+// Link returns the two ends of a new link.
 func Link(t testing.TB) (kernel, plugin *net.UnixConn) {
 	t.Helper()
 	kernel, f, err := pluginrpc.NewLink()

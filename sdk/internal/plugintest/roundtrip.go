@@ -12,19 +12,19 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// anything makes values of any type, with times and numbers that a message can carry.
+// anything generates values of any type, limiting times and numbers to those that a message can represent.
 var anything = rapid.MakeConfig{Types: map[reflect.Type]*rapid.Generator[any]{
 	reflect.TypeFor[int](): rapid.IntRange(0, 1<<30).AsAny(),
 	reflect.TypeFor[time.Time](): rapid.Map(rapid.Int64Range(0, 1<<50), func(n int64) (t time.Time) {
-		if n > 0 { // otherwise it is none
+		if n > 0 { // 0 stands for the zero time
 			t = time.UnixMicro(n).UTC()
 		}
 		return t
 	}).AsAny(),
 }}
 
-// RoundTrip sends random values through a conversion there and back: one that forgets a field,
-// or mixes up two, does not give them as they were.
+// RoundTrip checks that through, which encodes and decodes a value, returns random values unchanged. It catches
+// conversions that drop or swap fields.
 func RoundTrip[T any](t *testing.T, through func(T) T) {
 	t.Helper()
 	values := rapid.MakeCustom[T](anything)
@@ -36,7 +36,7 @@ func RoundTrip[T any](t *testing.T, through func(T) T) {
 	})
 }
 
-// Travels sends random values as messages.
+// Travels checks that random values of type T survive pluginrpc.Marshal and pluginrpc.Unmarshal.
 func Travels[T any](t *testing.T) {
 	t.Helper()
 	RoundTrip(t, func(v T) (out T) {
@@ -47,7 +47,7 @@ func Travels[T any](t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		clear(b) // the next message may get its memory
+		clear(b) // the next message may reuse the buffer
 		return out
 	})
 }
