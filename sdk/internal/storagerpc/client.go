@@ -14,7 +14,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Client is the kernel's side of a storage plugin, as long as its process lives.
+// Client is the kernel's side of a storage plugin. It is valid for the lifetime of one plugin process.
 type Client struct {
 	pluginrpc.Base
 	Calls
@@ -33,22 +33,22 @@ func (c *Client) Info() plugin.Info {
 	return i
 }
 
-// Last returns once the link over which commits go has broken, with the reason, or ctx has
-// ended, with nil. No process has a second link.
+// Last blocks until the commit link breaks and returns the reason. It returns nil if ctx is done first. A broken link
+// is never reopened for the same process.
 func (c *Client) Last(ctx context.Context) error { return c.commit.Last(ctx) }
 
-// Calls are the methods of storage.Storage by which data is read and written. They ask the process of
-// SetProcess. While there is none every one gives errs.Unavailable at once: nothing was sent, so that nothing was done.
+// Calls implements the data methods of storage.Storage by forwarding them to the process set with SetProcess. While
+// there is no process, every method returns errs.Unavailable immediately and has no effect.
 type Calls struct{ process atomic.Pointer[Client] }
 
-// SetProcess has a process asked from now on, or none.
+// SetProcess directs future calls to process, which may be nil.
 func (c *Calls) SetProcess(process *Client) { c.process.Store(process) }
 
-// Up reports whether a process is there to be asked.
+// Up reports whether a process is available for calls.
 func (c *Calls) Up() bool { return c.alive() != nil }
 
-// alive gives the process that can be asked. One that gets no commits any more cannot: until
-// it is ended it may still store those whose outcome is open, and nothing may be read before.
+// alive returns the current process, or nil if there is none or its commit link is broken. Until such a process exits,
+// it may still store commits whose outcome is unknown, so reading from it is not safe.
 func (c *Calls) alive() *Client {
 	if p := c.process.Load(); p != nil && !p.commit.Broken() {
 		return p

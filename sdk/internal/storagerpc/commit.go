@@ -12,10 +12,10 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// result is what became of a commit: nil where it is durable.
+// result is the outcome of a commit. It is nil if the commit is durable.
 type result = *pluginrpc.Failure
 
-// commit is storage.Storage's Commit, whose calls have a link for themselves.
+// commit describes storage.Storage's Commit method, which has a dedicated link.
 var commit = pluginrpc.Method[[]storage.Commit, []result]{
 	Name: "storage.Commit", Ordered: true,
 	Req: pluginrpc.Format[[]storage.Commit]{Size: sizeOf, Append: appendCommits, Parse: DecodeCommits},
@@ -32,14 +32,14 @@ var commit = pluginrpc.Method[[]storage.Commit, []result]{
 	},
 }
 
-// EncodeCommits gives commits as they go to a storage plugin, for the way to another station.
-// What several calls gave stands for all of their commits when it is put together.
+// EncodeCommits encodes commits for another station, in the format used for storage plugins. The results of several
+// calls can be concatenated and decoded as one.
 func EncodeCommits(commits []storage.Commit) ([]byte, error) {
 	return appendCommits(make([]byte, 0, sizeOf(&commits)), &commits)
 }
 
-// Commit implements storage.Storage. Where the connection fails after the batch may
-// have been sent, the outcome of all its commits is errs.Unknown.
+// Commit implements storage.Storage. If the connection fails after the batch may have been sent, every commit in it
+// fails with errs.Unknown.
 func (c *Calls) Commit(ctx context.Context, commits []storage.Commit) []error {
 	done := make(chan []error, 1)
 	c.Begin(commits, func(results []error) { done <- results })
@@ -47,14 +47,15 @@ func (c *Calls) Commit(ctx context.Context, commits []storage.Commit) []error {
 	case results := <-done:
 		return results
 	case <-ctx.Done():
-		err := errs.Wrap(errs.Unknown, "storage.Commit", ctx.Err(), "The storage plugin did not answer in time; the change may or may not be stored.")
+		err := errs.Wrap(errs.Unknown, "storage.Commit", ctx.Err(),
+			"The storage plugin did not answer in time; the change may or may not be stored.")
 		return slices.Repeat([]error{err}, len(commits))
 	}
 }
 
-// Begin is Commit that does not wait: done gets its results, on the goroutine that reads
-// the answers of the plugin, which it must not make wait, or on the caller's. Another batch
-// may be begun before that: the plugin gets them in this order.
+// Begin is the asynchronous form of Commit. It passes the results to done, which must not block: done runs on the
+// goroutine that reads the plugin's responses, or on the calling goroutine. Several batches may be in flight; the
+// plugin receives them in the order in which they were started.
 func (c *Calls) Begin(commits []storage.Commit, done func([]error)) {
 	p := c.alive()
 	if p == nil {
@@ -63,7 +64,8 @@ func (c *Calls) Begin(commits []storage.Commit, done func([]error)) {
 	}
 	p.commit.Begin(&commits, func(results []result, err error) {
 		if err == nil && len(results) != len(commits) {
-			err = errs.Wrap(errs.Unknown, "storage.Commit", nil, "The storage plugin answered %d results for %d commits.", len(results), len(commits))
+			err = errs.Wrap(errs.Unknown, "storage.Commit", nil,
+				"The storage plugin answered %d results for %d commits.", len(results), len(commits))
 		}
 		if err != nil {
 			done(slices.Repeat([]error{pluginrpc.Lost(err, "storage.Commit")}, len(commits)))
@@ -79,8 +81,8 @@ func (c *Calls) Begin(commits []storage.Commit, done func([]error)) {
 	})
 }
 
-// answer serves Commit until the link breaks. It keeps the contract's promise that Commit
-// is called by one goroutine at a time: what arrives while a batch is being stored is in the next.
+// answer serves Commit until the link breaks. As the storage contract promises, it calls Commit from one goroutine at a
+// time: commits that arrive while a batch is being stored go into the next batch.
 func answer(link *net.UnixConn, impl storage.Storage) {
 	err := pluginrpc.AnswerTogether(link, &commit, func(batches [][]storage.Commit) [][]result {
 		all := batches[0]
@@ -88,7 +90,7 @@ func answer(link *net.UnixConn, impl storage.Storage) {
 			all = slices.Concat(batches...)
 		}
 		results := make([]result, len(all))
-		for i, err := range store(context.Background(), impl, all) { // to its end: its outcome is unknown to a caller who has gone
+		for i, err := range store(context.Background(), impl, all) { // never canceled: a caller that left treats it as unknown
 			if err != nil {
 				results[i] = pluginrpc.Fail(errs.From(err))
 			}
@@ -100,21 +102,25 @@ func answer(link *net.UnixConn, impl storage.Storage) {
 		return out
 	})
 	if !errors.Is(err, pluginrpc.ErrClosed) {
-		slog.Warn("no commits can come any more", "error", err) // the kernel ends the process
+		slog.Warn("no commits can come any more", "error", err) // the kernel will kill the process
 	}
 }
 
-// store calls Commit and answers for it where it panics or breaks its contract.
+// store calls impl.Commit. If that panics or returns the wrong number of results, every commit fails with errs.Unknown.
 func store(ctx context.Context, impl storage.Storage, all []storage.Commit) (results []error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err := pluginrpc.Panicked(commit.Name, r)
-			results = slices.Repeat([]error{errs.Wrap(errs.Unknown, commit.Name, err, "The storage plugin panicked while storing.")}, len(all))
+			results = slices.Repeat([]error{
+				errs.Wrap(errs.Unknown, commit.Name, err, "The storage plugin panicked while storing."),
+			}, len(all))
 		}
 	}()
 	results = impl.Commit(ctx, all)
 	if len(results) != len(all) {
-		results = slices.Repeat([]error{errs.New(errs.Unknown, "", "The storage plugin gave %d results for %d commits.", len(results), len(all))}, len(all))
+		results = slices.Repeat([]error{
+			errs.New(errs.Unknown, "", "The storage plugin gave %d results for %d commits.", len(results), len(all)),
+		}, len(all))
 	}
 	return results
 }

@@ -1,7 +1,7 @@
-// Package storagerpc lets the kernel use a storage that runs in a process of its own.
-// Plugin ties both sides to go-plugin: Client is the kernel's, and service the plugin's.
+// Package storagerpc lets the kernel use a storage plugin that runs in a separate process. Plugin connects both sides
+// to go-plugin: Client is the kernel's side, and service is the plugin's.
 //
-// Commits go over the link between the two processes (commit.go), all else over gRPC.
+// Commits use the link between the two processes (see commit.go). All other calls use gRPC.
 package storagerpc
 
 import (
@@ -16,14 +16,14 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// PluginName is the name under which go-plugin knows a storage plugin.
+// PluginName is the name of a storage plugin in go-plugin.
 const PluginName = "storage"
 
-// Plugin ties the contract to go-plugin: Impl on the plugin's side alone, and Link, one end each.
+// Plugin adapts storage.Storage to go-plugin. Only the plugin's side sets Impl. Each side sets Link to its own end.
 type Plugin struct {
 	goplugin.NetRPCUnsupportedPlugin
 	Impl storage.Storage
-	Link *net.UnixConn // over which Commit goes
+	Link *net.UnixConn // carries the Commit calls
 }
 
 var _ goplugin.GRPCPlugin = (*Plugin)(nil)
@@ -39,7 +39,7 @@ func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
 	return nil
 }
 
-// GRPCClient gives a *Client.
+// GRPCClient returns a *Client.
 func (p *Plugin) GRPCClient(_ context.Context, _ *goplugin.GRPCBroker, conn *grpc.ClientConn) (any, error) {
 	c := &Client{Base: pluginrpc.NewBase(conn), conn: conn, commit: pluginrpc.NewCaller(p.Link, &commit)}
 	c.SetProcess(c)

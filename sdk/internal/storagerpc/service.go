@@ -11,23 +11,23 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// loadChunk is about how many bytes of state one message of Load carries.
+// loadChunk is the approximate number of state bytes in each message of Load.
 const loadChunk = 1 << 20
 
-// versionQuery is what Version takes.
+// versionQuery holds the arguments of Version.
 type versionQuery struct {
 	Object id.Object
 	Number uint64
 }
 
-// bytesQuery names a file, or an upload, and the offset to read it from.
+// bytesQuery identifies a file or an upload, and the offset to read from.
 type bytesQuery struct {
 	Object id.Object
 	Name   string
 	From   int64
 }
 
-// service calls the storage. What a method gives beside an error is not sent.
+// service is the gRPC service for storage.Storage. If a method returns an error, its other results are not sent.
 var service = &grpc.ServiceDesc{
 	ServiceName: "station.Storage", HandlerType: (*storage.Storage)(nil),
 	Methods: []grpc.MethodDesc{
@@ -60,7 +60,7 @@ var service = &grpc.ServiceDesc{
 		}),
 		pluginrpc.HandleOpen("Export", func(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 			r, err := s.Export(stream.Context(), object)
-			return give(stream, pluginrpc.Nothing(false), r, err) // the answer says that the export has begun
+			return give(stream, pluginrpc.Nothing(false), r, err) // the response signals that the export has started
 		}),
 		pluginrpc.HandleOpen("Import", func(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 			i, err := s.Import(stream.Context(), object, taken(stream))
@@ -72,7 +72,7 @@ var service = &grpc.ServiceDesc{
 	},
 }
 
-// load sends an object in parts, each with some of its state: that may be larger than a message.
+// load sends an object in several messages, because its state may exceed the message size limit.
 func load(s storage.Storage, object id.Object, stream grpc.ServerStream) error {
 	part, err := s.Load(stream.Context(), object)
 	if err != nil {
@@ -98,7 +98,7 @@ func writeFile(s storage.Storage, object id.Object, stream grpc.ServerStream) er
 	if err = stream.Context().Err(); err == nil {
 		err = stream.SendMsg(&u)
 	}
-	if err != nil { // nobody knows of it
+	if err != nil { // the caller will never learn the upload's ID
 		return errors.Join(err, s.DropUpload(context.WithoutCancel(stream.Context()), object, u.ID))
 	}
 	return nil

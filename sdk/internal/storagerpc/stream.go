@@ -12,13 +12,13 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// chunkSize is how many bytes of a stream one message carries. A stalled stream keeps several chunks in memory.
+// chunkSize is the number of stream bytes per message. A stalled stream keeps several chunks in memory.
 const chunkSize = 64 << 10
 
-// errSend is a message that was not sent: the stream has ended, and receiving says why.
+// errSend reports that a message was not sent because the stream has ended. RecvMsg returns the reason.
 var errSend = errors.New("the stream has ended")
 
-// send sends what r gives until its end. The error is r's own, or errSend.
+// send sends the contents of r in chunks. It returns r's error or errSend.
 func send(message func(any) error, r io.Reader) error {
 	b := make([]byte, chunkSize)
 	for {
@@ -35,8 +35,8 @@ func send(message func(any) error, r io.Reader) error {
 	}
 }
 
-// upload makes a call that takes the bytes of r behind its question. An error of r ends it without
-// an end of the bytes, so that the plugin never takes what came before it for the whole.
+// upload makes a call that sends the request followed by the contents of r. If r fails, upload cancels the stream
+// instead of closing it, so that the plugin never mistakes partial data for the whole.
 func upload[A, Q any](ctx context.Context, c *Calls, method string, question Q, r io.Reader) (answer A, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -47,12 +47,12 @@ func upload[A, Q any](ctx context.Context, c *Calls, method string, question Q, 
 	if err := send(s.SendMsg, r); err != nil && !errors.Is(err, errSend) {
 		return answer, err
 	}
-	_ = s.CloseSend() // always nil
+	_ = s.CloseSend() // always returns nil
 	err = pluginrpc.FromStatus(s.RecvMsg(&answer))
 	return answer, err
 }
 
-// download makes a call that gives bytes behind its answer. It ends when the reader is closed.
+// download makes a call whose response is followed by a byte stream. Closing r ends the call.
 func download[A, Q any](ctx context.Context, c *Calls, method string, question Q) (answer A, r *body, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	s, err := pluginrpc.Open(ctx, c.conn(), service, method, question)
@@ -66,30 +66,30 @@ func download[A, Q any](ctx context.Context, c *Calls, method string, question Q
 	return answer, &body{next: s.RecvMsg, cancel: cancel, size: -1}, nil
 }
 
-// give answers download: with what it is about, then with what r gives, which it closes.
+// give is the server side of download. It sends the response followed by the contents of r, and closes r.
 func give[A any](s grpc.ServerStream, answer A, r io.ReadCloser, err error) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = r.Close() }() // what was to be read has been
+	defer func() { _ = r.Close() }() // a close error does not affect the data already read
 	if err := s.SendMsg(&answer); err != nil {
 		return err
 	}
 	return send(s.SendMsg, r)
 }
 
-// taken gives the bytes that upload sends.
+// taken is the server side of upload. It returns a reader for the uploaded bytes.
 func taken(s grpc.ServerStream) io.Reader { return &body{next: s.RecvMsg, size: -1} }
 
-// body is the bytes of a stream, on either side of it. Its end is io.EOF only where the other
-// side ended it in good order; one that is gone is an error.
+// body reads the bytes of a stream on either side. It returns io.EOF only if the other side ended the stream cleanly,
+// and another error if the other side disappeared.
 type body struct {
 	next   func(any) error    // receives a message
-	cancel context.CancelFunc // ends the stream, on the side of who asked for it
-	size   int64              // of all bytes; -1 where nobody knows it
+	cancel context.CancelFunc // ends the stream; set only on the client side
+	size   int64              // the expected total in bytes, or -1 if unknown
 	got    int64
 	chunk  []byte
-	err    error // that ended the stream
+	err    error // the error that ended the stream
 }
 
 // Read implements io.Reader.
@@ -116,7 +116,7 @@ func (r *body) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// Close implements io.Closer. A stream that has not ended is cancelled.
+// Close implements io.Closer. It cancels the stream if it has not ended.
 func (r *body) Close() error {
 	r.cancel()
 	r.chunk = nil
