@@ -13,8 +13,8 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// Client is the kernel's side of a transport plugin. It is no transport.Transport: the
-// listener went with the process when that was started.
+// Client is the kernel's side of a transport plugin. It does not implement transport.Transport, because the listener is
+// passed to the process at startup.
 type Client struct {
 	pluginrpc.Base
 	conn *grpc.ClientConn
@@ -24,17 +24,17 @@ type Client struct {
 // stopTimeout bounds the call that tells a plugin to stop serving.
 const stopTimeout = 5 * time.Second
 
-// Serve lets the plugin serve, with station for what it asks, until ctx ends and it
-// has drained. streams is a unix socket on which nobody else listens, for large bodies.
-// Its error is the plugin's own, errs.Unavailable where the plugin died or the link to it
-// broke, or errs.Timeout where it did not drain within transport.DrainTime. It closes link and
-// streams, so that it is called once.
+// Serve runs the transport until ctx is done and the transport has drained. station handles the requests, and streams
+// is a dedicated Unix socket for large bodies. Serve closes the link and streams, so it can be called only once.
+//
+// It returns the plugin's error, errs.Unavailable if the plugin died or the link broke, or errs.Timeout if the plugin
+// did not drain within transport.DrainTime.
 func (c *Client) Serve(ctx context.Context, streams *net.UnixListener, station http.Handler) error {
 	taken, broken := NewStreams(), make(chan error, 1)
 	go taken.accept(streams)
-	defer streams.Close() //nolint:errcheck // it ends accept, and nobody else uses it
+	defer streams.Close() //nolint:errcheck // stops accept, its only user
 	go func() { broken <- Serve(c.link, taken, station) }()
-	defer c.link.Close() //nolint:errcheck // it ends what Serve does for calls that nobody waits for
+	defer c.link.Close() //nolint:errcheck // cancels the handlers of abandoned calls
 
 	rpc, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()

@@ -18,8 +18,8 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// Serve answers what a Handler or a Peer passes on, over the link and the streams that come in,
-// until the link breaks. The error says why; it has closed the link by then.
+// Serve passes the requests of a Handler or Peer to station until the link breaks. It closes the link and returns the
+// reason.
 func Serve(link net.Conn, streams *Streams, station http.Handler) error {
 	k := &kernel{station: station, Streams: streams}
 	return pluginrpc.Answer(link, &exchange, k.answer)
@@ -35,7 +35,7 @@ func (k *kernel) answer(call *pluginrpc.Call[request, response]) {
 	w := &responseWriter{kernel: k, call: call, request: &call.Req, header: make(http.Header, 8)}
 	defer w.close()
 	defer func() {
-		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // the value itself
+		if p := recover(); p != nil && p != http.ErrAbortHandler { //nolint:errorlint // never wrapped
 			slog.Error("a handler panicked", "method", w.request.method, "panic", p, "stack", string(debug.Stack()))
 		}
 	}()
@@ -43,14 +43,14 @@ func (k *kernel) answer(call *pluginrpc.Call[request, response]) {
 	w.whole = true
 }
 
-// noRequest is what a request with a context is made of.
+// noRequest is the empty request that WithContext copies.
 var noRequest http.Request
 
-// open makes the request of a frame.
+// open builds the http.Request from its wire form.
 func (w *responseWriter) open() *http.Request {
 	q := w.request
 	target, err := url.ParseRequestURI(q.target)
-	if err != nil || q.method == http.MethodConnect && q.target[0] != '/' { // net/http has read all others
+	if err != nil || q.method == http.MethodConnect && q.target[0] != '/' { // net/http has validated other targets
 		target = &url.URL{Host: q.target}
 	}
 	r := noRequest.WithContext(w.call.Context)
@@ -67,27 +67,27 @@ func (w *responseWriter) open() *http.Request {
 	return r
 }
 
-// responseWriter answers a request, and is its body.
+// responseWriter is both the http.ResponseWriter and the body of a request.
 type responseWriter struct {
 	kernel  *kernel
 	call    *pluginrpc.Call[request, response]
 	request *request
-	opened  *http.Request // made of it
-	read    int           // bytes of the body that came with the frame
+	opened  *http.Request // built from request
+	read    int           // the number of bytes read from request.body
 	mu      sync.Mutex    // a deadline may be set while another goroutine reads
-	upload  io.Reader     // of a body that has a stream, once somebody reads it
-	due     time.Time     // when reading the body must have ended; zero means any time
+	upload  io.Reader     // reads a streamed body; nil until the first read
+	due     time.Time     // the read deadline for the body; zero means none
 	ended   bool          // the body was read to its end
 
 	header http.Header
 	status int
-	body   []byte // while it is small
+	body   []byte // buffers the response body while it is small
 	whole  bool   // the handler returned
 	stream net.Conn
-	sought bool        // somebody has needed the stream
-	rest   *chunks     // of a body that is large or goes on
-	keep   func() bool // has the stream of rest outlive the call
-	failed error       // of rest
+	sought bool        // connect has been called
+	rest   *chunks     // writes a large or streaming response body
+	keep   func() bool // lets the stream outlive the call
+	failed error       // the error from starting to stream the response
 }
 
 var _ interface {
@@ -97,7 +97,7 @@ var _ interface {
 	SetReadDeadline(time.Time) error
 } = (*responseWriter)(nil)
 
-// Read reads the body of the request.
+// Read reads the request body.
 func (w *responseWriter) Read(b []byte) (int, error) {
 	if w.request.upload {
 		return w.readStream(b)
@@ -115,10 +115,10 @@ func (w *responseWriter) Read(b []byte) (int, error) {
 	return 0, io.ErrUnexpectedEOF
 }
 
-// readStream reads a body that has a stream. The first read asks for it.
+// readStream reads a streamed request body. The first read tells the transport to send it.
 func (w *responseWriter) readStream(b []byte) (int, error) {
 	if w.rest != nil {
-		return 0, http.ErrBodyReadAfterClose // the stream brings the answer now
+		return 0, http.ErrBodyReadAfterClose // the stream now carries the response
 	}
 	if w.upload == nil {
 		if err := w.connect(w.call.Context); err != nil {
@@ -129,11 +129,11 @@ func (w *responseWriter) readStream(b []byte) (int, error) {
 		}
 		w.mu.Lock()
 		w.upload = httputil.NewChunkedReader(w.stream)
-		_ = w.stream.SetReadDeadline(w.due) // fails where reading does
+		_ = w.stream.SetReadDeadline(w.due) // if this fails, so does the read
 		w.mu.Unlock()
 	}
 	n, err := w.upload.Read(b)
-	if err == io.EOF { // only io.EOF itself is the end
+	if err == io.EOF { // a wrapped io.EOF is not a clean end
 		w.mu.Lock()
 		w.ended = true
 		w.mu.Unlock()
@@ -141,7 +141,7 @@ func (w *responseWriter) readStream(b []byte) (int, error) {
 	return n, err
 }
 
-// connect waits for the stream, until ctx ends.
+// connect waits for the stream's connection until ctx is done or meetTime has passed.
 func (w *responseWriter) connect(ctx context.Context) error {
 	if w.stream != nil {
 		return nil
@@ -161,7 +161,7 @@ func (w *responseWriter) connect(ctx context.Context) error {
 	}
 }
 
-// SetReadDeadline bounds reads of a body that has a stream. Others are there already.
+// SetReadDeadline sets the deadline for reading a streamed body. Other bodies are already in memory.
 func (w *responseWriter) SetReadDeadline(t time.Time) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -175,7 +175,7 @@ func (w *responseWriter) SetReadDeadline(t time.Time) error {
 // Header implements http.ResponseWriter.
 func (w *responseWriter) Header() http.Header { return w.header }
 
-// WriteHeader implements http.ResponseWriter. There are no informational answers.
+// WriteHeader implements http.ResponseWriter. It ignores informational (1xx) responses.
 func (w *responseWriter) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {
 		w.status = status
@@ -201,7 +201,7 @@ func (w *responseWriter) Write(b []byte) (int, error) {
 	return w.rest.Write(b)
 }
 
-// expected is how many bytes the body is going to have, as far as it is known.
+// expected returns the Content-Length if it is larger than n and fits in a frame, and n otherwise.
 func (w *responseWriter) expected(n int) int {
 	if l := w.header["Content-Length"]; len(l) == 1 {
 		if all, err := strconv.Atoi(l[0]); err == nil && n < all && all <= inFrame {
@@ -211,7 +211,7 @@ func (w *responseWriter) expected(n int) int {
 	return n
 }
 
-// more has the body go over a stream from here on.
+// more sends the response header and switches the response body to the stream.
 func (w *responseWriter) more() error {
 	if w.rest != nil || w.failed != nil {
 		return w.failed
@@ -227,10 +227,10 @@ func (w *responseWriter) more() error {
 	}
 	w.rest = writeStream(w.stream)
 	stream := w.stream
-	closeStream := func() { _ = stream.Close() } // nothing is lost that the other side wants
+	closeStream := func() { _ = stream.Close() } // the other side needs no more data by then
 	w.keep = context.AfterFunc(w.call.Context, closeStream)
-	_ = stream.SetReadDeadline(time.Time{}) // the body's ends here; it fails where reading does
-	go func() {                             // the other side sends nothing more, and closes the stream when its client goes away
+	_ = stream.SetReadDeadline(time.Time{}) // clear the body's deadline; if this fails, so does the read
+	go func() {                             // the other side closes the stream when its client disconnects
 		_, _ = io.Copy(io.Discard, stream)
 		w.call.Cancel()
 		closeStream()
@@ -245,7 +245,7 @@ func (w *responseWriter) more() error {
 // unread reports whether the client may still be sending.
 func (w *responseWriter) unread() bool { return w.request.upload && !w.ended }
 
-// FlushError is what an http.ResponseController calls.
+// FlushError sends the buffered response. http.ResponseController calls it.
 func (w *responseWriter) FlushError() error {
 	w.WriteHeader(http.StatusOK)
 	if err := w.more(); err != nil {
@@ -254,16 +254,16 @@ func (w *responseWriter) FlushError() error {
 	return w.rest.Flush()
 }
 
-// Close implements io.Closer of the request's body.
+// Close implements io.Closer for the request body.
 func (w *responseWriter) Close() error { return nil }
 
-// close ends the answer. One whose handler did not return breaks off, and so does one that goes on
-// and whose handler returned because its context had ended.
+// close completes the response. It aborts the response if the handler panicked, or if the response is streaming and the
+// call's context is done.
 func (w *responseWriter) close() {
 	answered := w.whole && w.failed == nil && (w.rest == nil || w.call.Context.Err() == nil)
 	switch {
 	case w.rest != nil && answered:
-		_ = w.rest.Close() // the client is gone where it fails
+		_ = w.rest.Close() // fails only if the client is gone
 	case w.rest == nil && answered:
 		w.WriteHeader(http.StatusOK)
 		w.call.Reply(&response{status: w.status, header: w.header, body: w.body, unread: w.unread(), path: w.opened.Pattern}, nil)
@@ -271,11 +271,11 @@ func (w *responseWriter) close() {
 		w.call.Reply(&response{unread: w.unread(), path: w.opened.Pattern}, nil)
 	}
 	if w.request.upload && !w.sought {
-		_ = w.connect(context.Background()) // to close it: it is there, or will be at once
+		_ = w.connect(context.Background()) // claim the stream to close it; it has arrived or is about to
 	}
 	if w.rest != nil && answered && w.unread() && w.keep() {
-		// More of the body may come. Closed now, a TCP connection would drop the end of the answer.
-		_ = w.stream.SetReadDeadline(time.Now().Add(meetTime)) // ends what more has begun
+		// More of the request body may arrive. Closing a TCP connection now would drop the end of the response.
+		_ = w.stream.SetReadDeadline(time.Now().Add(meetTime)) // stops the goroutine that w.more started
 		return
 	}
 	if w.stream != nil {

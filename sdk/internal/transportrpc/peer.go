@@ -10,17 +10,17 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// Peer passes requests on to another station.
+// Peer forwards requests to another station.
 type Peer struct {
 	handler *Handler
 	conn    net.Conn
 }
 
-// NewPeer gives the Peer over a connection whose other end has Serve. It takes the connection for
-// itself. Streams opens a connection that the Streams there take.
+// NewPeer returns a Peer that takes ownership of link. The other end of link must be served by Serve. streams dials a
+// connection to the other station's Streams.
 func NewPeer(link net.Conn, streams func(context.Context) (net.Conn, error)) *Peer {
 	p := &Peer{handler: NewHandler(link, streams), conn: link}
-	p.handler.last.Store(rand.Uint64()) // the Streams there may have those of an earlier link
+	p.handler.last.Store(rand.Uint64()) // the remote Streams may still hold IDs from an earlier link
 	return p
 }
 
@@ -35,16 +35,16 @@ func (p *Peer) Forward(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	if x.uploaded != nil {
-		x.stopUpload(true, false) // who called answers w now
+		x.stopUpload(true, false) // the caller writes the response from here on
 	}
-	if err == errBrokenOff || !pluginrpc.Settled(err) { //nolint:errorlint // the value itself
+	if err == errBrokenOff || !pluginrpc.Settled(err) { //nolint:errorlint // never wrapped
 		return &errs.Error{Kind: errs.Unknown, Code: "outcome_unknown", Op: "peer", Err: err}
 	}
 	return err
 }
 
-// Broken returns once the connection has broken, with the reason, or ctx has ended, with nil.
+// Broken blocks until the connection breaks and returns the reason. It returns nil if ctx is done first.
 func (p *Peer) Broken(ctx context.Context) error { return p.handler.link.Last(ctx) }
 
-// Close ends the connection, and all requests that are under way.
+// Close closes the connection and aborts all requests in flight.
 func (p *Peer) Close() error { return p.conn.Close() }

@@ -12,16 +12,16 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// PluginName is the name under which go-plugin knows a transport plugin.
+// PluginName is the name of a transport plugin in go-plugin.
 const PluginName = "transport"
 
-// Plugin ties the contract to go-plugin: Impl and Listener on the plugin's
-// side alone, and Link, one end each.
+// Plugin adapts transport.Transport to go-plugin. Only the plugin's side sets Impl and Listener. Each side sets Link to
+// its own end.
 type Plugin struct {
 	goplugin.NetRPCUnsupportedPlugin
 	Impl     transport.Transport
-	Listener net.Listener  // what the kernel passed to the process
-	Link     *net.UnixConn // over which requests go
+	Listener net.Listener  // inherited from the kernel
+	Link     *net.UnixConn // carries the requests
 }
 
 var _ goplugin.GRPCPlugin = (*Plugin)(nil)
@@ -37,15 +37,15 @@ func (p *Plugin) GRPCServer(_ *goplugin.GRPCBroker, s *grpc.Server) error {
 	return nil
 }
 
-// GRPCClient gives a *Client.
+// GRPCClient returns a *Client.
 func (p *Plugin) GRPCClient(_ context.Context, _ *goplugin.GRPCBroker, conn *grpc.ClientConn) (any, error) {
 	return &Client{Base: pluginrpc.NewBase(conn), conn: conn, link: p.Link}, nil
 }
 
-// server is transport.Transport beyond plugin.Plugin.
+// server serves the methods that transport.Transport adds to plugin.Plugin.
 type server struct {
 	*Plugin
-	stopped context.Context //nolint:containedctx // Serve's, which stop ends
+	stopped context.Context //nolint:containedctx // canceled by stop to end Serve
 	stop    context.CancelFunc
 }
 
@@ -58,10 +58,10 @@ var service = pluginrpc.Service(
 	}),
 )
 
-// serve lasts until the transport has ended. Streams is the path of a unix socket at which the kernel
-// takes bodies that are too large for the link.
+// serve runs the transport until it stops. streams is the path of the Unix socket on which the kernel accepts bodies
+// that are too large for the link.
 func (s *server) serve(ctx context.Context, streams string) (pluginrpc.Nothing, error) {
-	ctx, cancel := context.WithCancel(ctx) // it ends too when the kernel goes away
+	ctx, cancel := context.WithCancel(ctx) // also canceled if the kernel disconnects
 	defer cancel()
 	defer context.AfterFunc(s.stopped, cancel)()
 	dial := func(ctx context.Context) (net.Conn, error) {

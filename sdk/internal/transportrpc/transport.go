@@ -18,25 +18,25 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// Handler passes requests on to the kernel. It is the station as a transport sees it.
+// Handler forwards requests to the kernel. It is the http.Handler that a transport serves.
 //
-// A client that goes away ends the request's context in the kernel. An answer that the
-// kernel breaks off, or cannot give, breaks off the client's connection.
+// If the client disconnects, the request's context in the kernel is canceled. If the kernel aborts the response or
+// cannot respond, Handler aborts the client's connection.
 type Handler struct {
 	link  *pluginrpc.Caller[request, response]
-	ended context.Context //nolint:containedctx // the link's: streams end with it
+	ended context.Context //nolint:containedctx // canceled when the link breaks, to close the streams
 	dial  func(context.Context) (net.Conn, error)
-	last  atomic.Uint64 // stream
+	last  atomic.Uint64 // the most recent stream ID
 }
 
-// NewHandler gives the handler over a link whose other end has Serve; dial opens a connection
-// that the Streams there take.
+// NewHandler returns a Handler that uses link, whose other end must be served by Serve. dial opens a connection to the
+// Streams on that side.
 func NewHandler(link net.Conn, dial func(context.Context) (net.Conn, error)) *Handler {
 	h := &Handler{link: pluginrpc.NewCaller(link, &exchange), dial: dial}
 	ctx, cancel := context.WithCancel(context.Background())
 	h.ended = ctx
 	go func() {
-		_ = h.link.Last(ctx) // its calls say why
+		_ = h.link.Last(ctx) // the failed calls report the error
 		cancel()
 	}()
 	return h
@@ -47,11 +47,11 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	x := &passing{handler: h, w: w, r: r, stream: h.last.Add(1)}
 	defer x.close()
 	if x.forward() != nil {
-		x.abort() // the client is gone, or must not take this for an answer
+		x.abort() // the client is gone, or must not mistake this for a response
 	}
 }
 
-// errBrokenOff is the error of a request whose handler gave no answer.
+// errBrokenOff reports that the handler aborted without a response.
 var errBrokenOff = errors.New("the answer was broken off")
 
 // forward sends the request to the kernel and writes the response. If it returns an error, it has written nothing.
@@ -99,28 +99,28 @@ func (x *passing) forward() error {
 	return nil
 }
 
-// whole sends a body that came with the answer.
+// whole writes a response whose body arrived in the frame.
 func (x *passing) whole(status int, body []byte) {
-	_ = http.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(allowance(int64(len(body))))) // a transport without connections has none
+	_ = http.NewResponseController(x.w).SetWriteDeadline(time.Now().Add(allowance(int64(len(body))))) // optional for transports
 	x.w.WriteHeader(status)
 	if len(body) > 0 {
-		_, _ = x.w.Write(body) // the client is gone where it fails
+		_, _ = x.w.Write(body) // fails only if the client is gone
 	}
 }
 
-// abort breaks off the client's connection. Without a deadline net/http would first wait for what
-// the client has not sent of its body.
+// abort aborts the client's connection. It sets an expired read deadline, because net/http would otherwise wait for the
+// rest of the request body.
 func (x *passing) abort() {
-	_ = http.NewResponseController(x.w).SetReadDeadline(time.Unix(1, 0)) // a transport without connections has none
+	_ = http.NewResponseController(x.w).SetReadDeadline(time.Unix(1, 0)) // optional for transports
 	x.close()
 	if x.uploaded != nil {
-		<-x.uploaded // net/http takes the deadline back where it meets a read
+		<-x.uploaded // net/http resets the deadline if a read is in progress
 	}
 	panic(http.ErrAbortHandler)
 }
 
-// interest gives a context that ends when the client goes away. One whose body broke off
-// may still be there for an answer that says so.
+// interest returns a context that is canceled when the client disconnects. It is not canceled if the request body was
+// truncated, because the client may still be waiting for the error response.
 func (x *passing) interest(broken uint64) (context.Context, context.CancelFunc) {
 	client := x.r.Context()
 	if x.uploaded == nil && broken == whole {
@@ -141,42 +141,41 @@ func (x *passing) interest(broken uint64) (context.Context, context.CancelFunc) 
 	}
 }
 
-// passing is one request on its way.
+// passing is a request being forwarded.
 type passing struct {
 	handler  *Handler
 	w        http.ResponseWriter
 	r        *http.Request
 	stream   uint64
-	conn     net.Conn      // of the stream, once there is one
-	told     chan struct{} // closed once the kernel has said whether it wants the body, or cannot say
-	uploaded chan struct{} // closed once the body is sent or given up; nil where it has no stream
-	cut      bool          // the body broke off; to be read once uploaded is closed
+	conn     net.Conn      // the stream's connection; nil until connect
+	told     chan struct{} // closed once the kernel has accepted or declined the body, or the stream has failed
+	uploaded chan struct{} // closed once the upload has ended; nil if the body is not streamed
+	cut      bool          // the body was truncated; valid once uploaded is closed
 	asked    atomic.Bool   // the kernel wants the body
-	stopped  atomic.Bool   // it wants no more of it
-	early    bool          // the answer goes before the rest of the body
+	stopped  atomic.Bool   // the kernel wants no more of the body
+	early    bool          // the response is sent before the rest of the body is read
 }
 
-// The time that a client has for a body, or to take an answer: some for itself, and more
-// for what it sends and takes.
+// A client has graceTime, plus the transfer time at minRate, to send a body or to receive a response.
 const (
 	graceTime = 10 * time.Second
 	minRate   = 32 << 10 // bytes per second
 )
 
-// What a client may still send of a body that nobody wants, once it has the answer.
+// Limits on draining an unwanted request body after the response has been sent.
 const (
 	dismissTime  = 30 * time.Second
 	dismissBytes = 1 << 30
 )
 
-// allowance is how long n bytes may take.
+// allowance returns the time allowed for transferring n bytes.
 func allowance(n int64) time.Duration {
-	return graceTime + time.Duration(n/minRate)*time.Second + time.Duration(n%minRate)*time.Second/minRate // n may be some GiB
+	return graceTime + time.Duration(n/minRate)*time.Second + time.Duration(n%minRate)*time.Second/minRate // n may be several GiB
 }
 
-// smallBody reads a body that fits into a frame, and says how it ended.
+// smallBody reads a body that fits in a frame and reports how it ended.
 func (x *passing) smallBody() (body []byte, broken uint64) {
-	_ = http.NewResponseController(x.w).SetReadDeadline(time.Now().Add(allowance(x.r.ContentLength))) // a transport without connections has none
+	_ = http.NewResponseController(x.w).SetReadDeadline(time.Now().Add(allowance(x.r.ContentLength))) // optional for transports
 	body = make([]byte, x.r.ContentLength)
 	n, err := io.ReadFull(x.r.Body, body)
 	if err == nil {
@@ -202,8 +201,8 @@ func (x *passing) connect() error {
 	return err
 }
 
-// upload sends the body over the stream, as soon as the kernel asks for it. A body that
-// breaks off ends the stream without its mark.
+// upload starts a goroutine that sends the body over the stream once the kernel requests it. If the body is truncated,
+// the stream ends without the final chunk.
 func (x *passing) upload() error {
 	if err := x.connect(); err != nil {
 		return err
@@ -212,7 +211,7 @@ func (x *passing) upload() error {
 	go func() {
 		defer close(x.uploaded)
 		first := make([]byte, len(wanted))
-		_, _ = io.ReadFull(x.conn, first) // where it fails, nobody wants the body
+		_, _ = io.ReadFull(x.conn, first) // a failure counts as unwanted
 		x.asked.Store(bytes.Equal(first, wanted))
 		close(x.told)
 		if !x.asked.Load() {
@@ -227,32 +226,32 @@ func (x *passing) upload() error {
 			n, err = x.r.Body.Read(*b)
 			if _, failed := out.Write((*b)[:n]); failed != nil {
 				err = failed
-			} else if failed := out.Flush(); failed != nil { // the kernel may want no more than this
+			} else if failed := out.Flush(); failed != nil { // the kernel may need only this much
 				err = failed
 			}
 		}
-		if err == io.EOF { //nolint:errorlint // only io.EOF itself is the end
+		if err == io.EOF { //nolint:errorlint // a wrapped io.EOF is not a clean end
 			err = out.Close()
 		}
 		if half, ok := x.conn.(interface{ CloseWrite() error }); ok && err != nil && !x.stopped.Load() {
 			x.cut = true
-			_ = half.CloseWrite() // the kernel is gone where it fails
+			_ = half.CloseWrite() // fails only if the kernel is gone
 		}
 	}()
 	return nil
 }
 
-// stopUpload ends the upload, once the answer is there. Unread says that the client may still be
-// sending: its connection takes no other request, and the answer goes before the rest of the body
-// where the transport can do that, see dismiss. More says that the answer goes on over the stream.
+// stopUpload ends the upload after the response has arrived. unread means that the client may still be sending: its
+// connection is then not reused, and the response precedes the rest of the body if the transport supports full duplex
+// (see dismiss). more means that the response body follows on the stream.
 func (x *passing) stopUpload(unread, more bool) {
 	if more {
 		defer x.closeEarly()()
-		<-x.told // else the answer would lose its first byte
+		<-x.told // otherwise the response would lose its first byte
 	}
 	if unread {
 		x.stopped.Store(true)
-		_ = x.conn.SetDeadline(time.Unix(1, 0)) // what has passed ends at once what waits
+		_ = x.conn.SetDeadline(time.Unix(1, 0)) // an expired deadline interrupts pending I/O
 		<-x.told
 		client := http.NewResponseController(x.w)
 		if x.early = client.EnableFullDuplex() == nil; x.early {
@@ -269,24 +268,24 @@ func (x *passing) stopUpload(unread, more bool) {
 	_ = x.conn.SetDeadline(time.Time{})
 }
 
-// dismiss reads what the client still sends of its body, behind the answer. Closed before that,
-// the connection would be reset, and a client that writes then never sees the answer.
+// dismiss drains the rest of the request body after the response. Closing the connection earlier would reset it, and a
+// client that is still writing would never see the response.
 func (x *passing) dismiss() {
 	client := http.NewResponseController(x.w)
 	_ = client.SetReadDeadline(time.Now().Add(dismissTime))
 	if !x.asked.Load() && x.r.Header["Expect"] != nil {
-		return // it sends nothing
+		return // the client will not send the body
 	}
-	_ = client.Flush() // the client is gone where it fails, and so is its body
+	_ = client.Flush() // fails only if the client is gone, which also ends the body
 	x.close()
 	<-x.uploaded
 	_, _ = io.CopyN(io.Discard, x.r.Body, dismissBytes)
 }
 
-// pieces holds buffers for bodies on their way.
+// pieces pools the buffers for copying bodies.
 var pieces = sync.Pool{New: func() any { b := make([]byte, inFrame); return &b }}
 
-// rest sends a body that comes over the stream.
+// rest writes a response whose body arrives over the stream.
 func (x *passing) rest(status int) {
 	if x.connect() != nil {
 		x.abort()
@@ -308,23 +307,23 @@ func (x *passing) rest(status int) {
 	}
 }
 
-// paced writes to a client that may be slow, but not for ever.
+// paced writes to a client and enforces a minimum transfer rate.
 type paced struct {
 	w      http.ResponseWriter
 	client *http.ResponseController
-	flush  bool // nobody knows when more comes
+	flush  bool // flush after each write, because the next may be long in coming
 	sent   int64
-	took   time.Duration // to send it; the time of the kernel is not the client's
+	took   time.Duration // the time spent writing, excluding waits for the kernel
 }
 
-// write reports whether the client took a piece in time, and those before it.
+// write writes b and reports whether the client has received it, and all earlier data, in time.
 func (p *paced) write(b []byte) bool {
-	if p.took > allowance(p.sent) { // a connection may have a deadline of its own for each write
+	if p.took > allowance(p.sent) { // the connection may override the deadline on each write
 		return false
 	}
 	began := time.Now()
 	p.sent += int64(len(b))
-	_ = p.client.SetWriteDeadline(began.Add(allowance(p.sent) - p.took)) // a transport without connections has none
+	_ = p.client.SetWriteDeadline(began.Add(allowance(p.sent) - p.took)) // optional for transports
 	_, err := p.w.Write(b)
 	if err == nil && p.flush {
 		err = p.client.Flush()
@@ -333,8 +332,8 @@ func (p *paced) write(b []byte) bool {
 	return err == nil
 }
 
-// closeEarly has the stream end with the client, so that the kernel hears of it, and with the link,
-// until the function that it gives is called.
+// closeEarly arranges to close the stream when the link breaks or the client disconnects, which notifies the kernel.
+// Calling stop cancels the arrangement.
 func (x *passing) closeEarly() (stop func()) {
 	client := context.AfterFunc(x.r.Context(), x.close)
 	link := context.AfterFunc(x.handler.ended, x.close)
@@ -344,7 +343,7 @@ func (x *passing) closeEarly() (stop func()) {
 	}
 }
 
-// close ends the stream.
+// close closes the stream.
 func (x *passing) close() {
 	if x.conn != nil {
 		_ = x.conn.Close()

@@ -1,15 +1,14 @@
-// Package transportrpc lets a transport's process ask the http.Handler of its kernel.
+// Package transportrpc lets a transport process send requests to the kernel's http.Handler.
 //
-// A request and its answer cross the link between the two processes as one frame each, as
-// long as their bodies are small. A larger body, and an answer that is larger or goes on,
-// has a stream: a connection of its own to a unix socket of the kernel, in the chunked
-// coding of HTTP/1.1. Whoever is slow on a stream delays nobody else.
+// A request and its response each cross the link between the two processes in one frame, provided that their bodies are
+// small. A large body or a streaming response uses a stream: a separate connection to the kernel's Unix socket, with
+// HTTP/1.1 chunked encoding. A slow client therefore delays only its own stream.
 //
-// Begin with Handler, the transport's side; Serve is the kernel's. Plugin ties both to
-// go-plugin, and Client starts and ends what the transport serves.
+// Handler is the transport's side, and Serve is the kernel's. Plugin connects both to go-plugin, and Client starts and
+// stops the transport.
 //
-// In a cluster a kernel passes requests on to another station in the same way, over connections
-// with TLS. Peer is its side.
+// In a cluster, a kernel forwards requests to another station in the same way, over TLS connections. Peer is the
+// forwarding side.
 package transportrpc
 
 import (
@@ -24,23 +23,23 @@ import (
 )
 
 const (
-	// inFrame is the most bytes of a body that cross the link.
+	// inFrame is the maximum size in bytes of a body sent over the link.
 	inFrame = 64 << 10
 	// meetTime is how long one side of a stream waits for the other.
 	meetTime = 10 * time.Second
-	// keepTime is how long a stream waits for a handler that may be gone already.
+	// keepTime is how long an unclaimed stream is kept. Its handler may already have returned.
 	keepTime = time.Minute
-	// acceptPause is how long the kernel takes no streams after it could not take one.
+	// acceptPause is the delay before the kernel accepts streams again after an accept error.
 	acceptPause = 10 * time.Millisecond
 )
 
-// The first byte that the kernel writes to the stream of a request with a body: whether somebody
-// reads that, or an answer follows without it. Before that nothing is read of the client, who may
-// wait to hear whether the body is wanted.
+// The kernel writes one of these bytes first on the stream of a request with a body: wanted if the handler reads the
+// body, unwanted if the response follows without it. Until then the transport does not read the body, because the
+// client may be waiting for 100 Continue.
 var wanted, unwanted = []byte{'+'}, []byte{'-'}
 
-// writeStream gives what writes the chunks of a stream. Close writes the mark of its end,
-// without which it was broken off; the connection stays open.
+// writeStream returns a chunked writer for a stream. Its Close method writes the final chunk, without which the stream
+// counts as aborted, and leaves conn open.
 func writeStream(conn net.Conn) *chunks {
 	b := bufio.NewWriterSize(conn, 4<<10)
 	return &chunks{buffer: b, chunked: httputil.NewChunkedWriter(b)}
@@ -54,7 +53,7 @@ type chunks struct {
 // Write implements io.Writer.
 func (c *chunks) Write(b []byte) (int, error) { return c.chunked.Write(b) }
 
-// Flush sends what has been written.
+// Flush sends any buffered data.
 func (c *chunks) Flush() error { return c.buffer.Flush() }
 
 // Close implements io.Closer.
@@ -65,16 +64,16 @@ func (c *chunks) Close() error {
 	return c.buffer.Flush()
 }
 
-// Streams are the connections that wait for the handler that needs them.
+// Streams holds stream connections until their handlers claim them.
 type Streams struct {
 	mu    sync.Mutex
-	meets map[uint64]chan net.Conn // by the number of the stream; each holds one
+	meets map[uint64]chan net.Conn // keyed by stream ID; each channel has capacity 1
 }
 
-// NewStreams gives Streams for one link, or for the links of all peers.
+// NewStreams returns an empty Streams, for use with one link or with the links of all peers.
 func NewStreams() *Streams { return &Streams{meets: map[uint64]chan net.Conn{}} }
 
-// accept takes connections until ln is closed.
+// accept accepts connections until ln is closed.
 func (s *Streams) accept(ln net.Listener) {
 	for {
 		conn, err := ln.Accept()
@@ -92,7 +91,7 @@ func (s *Streams) accept(ln net.Listener) {
 // Accept takes over a connection that a Handler or Peer has dialed. It blocks until it has read the stream ID.
 func (s *Streams) Accept(conn net.Conn) {
 	var number [8]byte
-	_ = conn.SetReadDeadline(time.Now().Add(meetTime)) // fails where reading does
+	_ = conn.SetReadDeadline(time.Now().Add(meetTime)) // if this fails, so does the read
 	if _, err := io.ReadFull(conn, number[:]); err != nil {
 		_ = conn.Close()
 		return
@@ -102,12 +101,12 @@ func (s *Streams) Accept(conn net.Conn) {
 	select {
 	case s.meet(n) <- conn:
 		time.AfterFunc(keepTime, func() { s.forget(n) })
-	default: // there is one of that number
+	default: // duplicate stream ID
 		_ = conn.Close()
 	}
 }
 
-// meet gives the place where a stream's connection and its handler meet.
+// meet returns the channel that hands the connection of stream n to its handler.
 func (s *Streams) meet(n uint64) chan net.Conn {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -119,7 +118,7 @@ func (s *Streams) meet(n uint64) chan net.Conn {
 	return c
 }
 
-// forget closes a stream that nobody took.
+// forget removes stream n and closes its connection if no handler has claimed it.
 func (s *Streams) forget(n uint64) {
 	s.mu.Lock()
 	c := s.meets[n]

@@ -6,52 +6,52 @@ import (
 	"github.com/dbbasic/station/sdk/internal/pluginrpc"
 )
 
-// request is an HTTP request as one frame.
+// request is the wire form of an HTTP request.
 type request struct {
 	method string
-	target string // as the client wrote it: a path with its query, or a whole URL
+	target string // as sent by the client: a path and query, or an absolute URL
 	host   string
 	remote string // the client's address
 	old    bool   // HTTP/1.0
 	header http.Header
 	body   []byte
-	broken uint64 // how the body ended, see the constants
-	length int64  // of the body; -1 where the client did not say
-	stream uint64 // the number of the stream that the request has, or may get for its answer
-	upload bool   // the stream brings the body
+	broken uint64 // how the body ended: whole, tooSlow or cutOff
+	length int64  // the body length, or -1 if unknown
+	stream uint64 // the ID of the stream for the request or response body, if one is needed
+	upload bool   // the body is sent over the stream
 }
 
-// How a body ended.
+// Values of request.broken.
 const (
 	whole = iota
 	tooSlow
 	cutOff
 )
 
-// response is the answer to a request as one frame.
+// response is the wire form of an HTTP response.
 type response struct {
-	status int // 0 for one that broke off
+	status int // 0 if the response was aborted
 	header http.Header
 	body   []byte
-	more   bool   // the stream brings the body, of which there is none here
-	unread bool   // nobody has read the body of the request to its end
-	path   string // of the request, as logs may have it; see transport.Transport
+	more   bool   // the body is sent over the stream instead of in this message
+	unread bool   // the handler did not read the request body to the end
+	path   string // the request path in a form that is safe to log; see transport.Transport
 }
 
-// exchange is how both look on the link.
+// exchange is the link method for HTTP requests.
 var exchange = pluginrpc.Method[request, response]{
 	Name:   "http",
 	Req:    pluginrpc.Format[request]{Size: sizeOfRequest, Append: appendRequest, Parse: parseRequest},
 	Result: pluginrpc.Format[response]{Size: sizeOfResponse, Append: appendResponse, Parse: parseResponse},
 }
 
-// perField is the most bytes that a field takes beside its value.
+// perField is the maximum encoding overhead of a field, in bytes.
 const perField = 12
 
-// The numbers of the fields that requests and responses have in common.
+// Field numbers shared by requests and responses.
 const (
 	fieldBody  = 1
-	fieldName  = 2 // of a header; its values follow
+	fieldName  = 2 // a header name, followed by its values
 	fieldValue = 3
 )
 
@@ -77,13 +77,13 @@ func appendHeader(b []byte, h http.Header) []byte {
 	return b
 }
 
-// reader reads the fields of a frame. All texts behind the body share the memory of one.
+// reader reads the fields of a message. All strings after the body share one allocation.
 type reader struct {
 	pluginrpc.Reader
-	text string // ends where the frame does
+	text string // a copy of the message from the first string to the end
 }
 
-// String takes a field that is a text.
+// String reads a string field.
 func (r *reader) String() string {
 	if r.text == "" {
 		r.text = string(r.B)
@@ -93,7 +93,7 @@ func (r *reader) String() string {
 	return r.text[end-n : end]
 }
 
-// headerReader collects headers. Nearly all have one value, and these lie in one array.
+// headerReader builds an http.Header. Most headers have a single value, and those values share a backing array.
 type headerReader struct {
 	header http.Header
 	name   string
