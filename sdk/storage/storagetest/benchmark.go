@@ -10,9 +10,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// BenchCommits measures commits of one key and one log entry each, in batches of
-// 1, 16 and 64, as that many writers make them, spread over 64 objects. Fresh gives
-// a store that waits to be configured, as a Maker does.
+// BenchCommits benchmarks commits with one key and one log entry each, spread over 64 objects. It uses batches of 1, 16
+// and 64 commits to simulate that many concurrent writers. Like a Maker, fresh returns an unconfigured store.
 func BenchCommits(b *testing.B, fresh func() storage.Storage) {
 	for _, writers := range []int{1, 16, 64} {
 		b.Run(fmt.Sprint(writers), func(b *testing.B) {

@@ -19,7 +19,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// The kinds that the suite asks for.
+// Shorthands for the error kinds that the suite expects.
 const (
 	invalid       = errs.Invalid
 	notFound      = errs.NotFound
@@ -28,17 +28,17 @@ const (
 	unavailable   = errs.Unavailable
 )
 
-// epochStart is the wall clock of the suite's first stamp.
+// epochStart is the wall-clock time of the suite's first stamp.
 var epochStart = time.Date(2026, 3, 1, 12, 0, 0, 123456000, time.UTC)
 
-// stamp gives a stamp later than every one before.
+// stamp returns a stamp that is later than all previous ones.
 func (s *subject) stamp() hlc.Stamp {
 	s.tick++
 	return hlc.Stamp{Time: hlc.At(epochStart) + hlc.Time(s.tick), Station: testStation}
 }
 
-// make gives a valid commit of incarnation 1 that sets the key "n" to the
-// sequence and logs one entry that names it; with may change it.
+// make returns a valid commit in incarnation 1 that writes the sequence number to the key "n" and to one log entry. It
+// then applies the options in with.
 func (s *subject) make(object id.Object, sequence uint64, with ...func(*storage.Commit)) storage.Commit {
 	st := s.stamp()
 	c := storage.Commit{
@@ -52,7 +52,7 @@ func (s *subject) make(object id.Object, sequence uint64, with ...func(*storage.
 	return c
 }
 
-// entry gives an entry of the suite's station whose level goes round.
+// entry returns a log entry from testStation. The level cycles with the sequence number.
 func entry(boot, sequence uint64) storage.Entry {
 	levels := []storage.Level{storage.Debug, storage.Info, storage.Warning, storage.Error, storage.Critical}
 	return storage.Entry{
@@ -64,10 +64,17 @@ func entry(boot, sequence uint64) storage.Entry {
 	}
 }
 
-// source gives a version with the text, which uses up to two modules.
+// source returns a version that has the given text and uses up to two modules.
 func source(number uint64, text string) *storage.Version {
-	v := &storage.Version{Number: number, Time: epochStart, Author: "ann", Message: "change\tit\n", Hash: storage.Hash([]byte(text)), Text: []byte(text)}
-	if n := number % 3; n > 0 { // of three versions one has none
+	v := &storage.Version{
+		Number:  number,
+		Time:    epochStart,
+		Author:  "ann",
+		Message: "change\tit\n",
+		Hash:    storage.Hash([]byte(text)),
+		Text:    []byte(text),
+	}
+	if n := number % 3; n > 0 { // every third version uses no modules
 		v.Uses = []storage.Use{{Module: "lib_dates", Version: number}, {Module: "lib_text", Version: math.MaxUint64}}[:n]
 	}
 	return v
@@ -97,12 +104,12 @@ func withWorking(n uint64) func(*storage.Commit) {
 	return func(c *storage.Commit) { c.Working = n }
 }
 
-// withState has a commit make these changes alone.
+// withState replaces a commit's state changes.
 func withState(list ...storage.StateChange) func(*storage.Commit) {
 	return func(c *storage.Commit) { c.State = list }
 }
 
-// withEntries has a commit log these entries alone.
+// withEntries replaces a commit's log entries.
 func withEntries(list ...storage.Entry) func(*storage.Commit) {
 	return func(c *storage.Commit) { c.Entries = list }
 }
@@ -111,29 +118,30 @@ func withFiles(list ...storage.FileChange) func(*storage.Commit) {
 	return func(c *storage.Commit) { c.Files = list }
 }
 
-// set gives a change that the suite's station made at a later stamp than any before.
+// set returns a change that sets a key, with a new stamp.
 func (s *subject) set(key, json string) storage.StateChange {
 	return storage.StateChange{Key: key, Value: []byte(json), Stamp: s.stamp()}
 }
 
-// unset gives the deletion of a key.
+// unset returns a change that deletes a key.
 func (s *subject) unset(key string) storage.StateChange {
 	return storage.StateChange{Key: key, Deleted: true, Stamp: s.stamp()}
 }
 
-// put gives a change that makes an upload a file.
+// put returns a change that turns an upload into a file.
 func (s *subject) put(name string, u storage.Upload) storage.FileChange {
 	return storage.FileChange{Upload: u.ID, File: storage.File{
-		Name: name, Type: "text/plain; charset=utf-8", Size: u.Size, Hash: u.Hash, Time: epochStart.Add(789 * time.Nanosecond), Stamp: s.stamp(),
+		Name: name, Type: "text/plain; charset=utf-8", Size: u.Size, Hash: u.Hash,
+		Time: epochStart.Add(789 * time.Nanosecond), Stamp: s.stamp(),
 	}}
 }
 
-// remove gives a change that deletes a file.
+// remove returns a change that deletes a file.
 func (s *subject) remove(name string) storage.FileChange {
 	return storage.FileChange{File: storage.File{Name: name, Time: epochStart, Stamp: s.stamp(), Deleted: true}}
 }
 
-// upload stages bytes for object a, and reads them again.
+// upload stages content for object "a" and verifies it by reading it back.
 func (s *subject) upload(content string) storage.Upload {
 	s.Helper()
 	u, err := s.WriteFile(s.ctx, "a", strings.NewReader(content))
@@ -160,7 +168,7 @@ func (s *subject) commit(batch ...storage.Commit) []error {
 	return results
 }
 
-// must stores the batch, all of it.
+// must stores the batch and adds it to the model. It fails the test if any commit is rejected.
 func (s *subject) must(batch ...storage.Commit) {
 	s.Helper()
 	for i, err := range s.commit(slices.Clone(batch)...) {
@@ -171,7 +179,7 @@ func (s *subject) must(batch ...storage.Commit) {
 	}
 }
 
-// refused checks that one commit is refused with the kind.
+// refused checks that c is rejected with an error of kind want.
 func (s *subject) refused(what string, c storage.Commit, want errs.Kind) {
 	s.Helper()
 	s.kind(what, s.commit(c)[0], want)
@@ -184,10 +192,11 @@ func (s *subject) kind(what string, err error, want errs.Kind) {
 	}
 }
 
-// texts compares bytes as a whole: one by one takes a minute for some megabytes.
+// texts compares byte slices with bytes.Equal. The default comparison takes a minute for a few megabytes.
 var texts = cmp.FilterValues(func(a, b []byte) bool { return len(a)+len(b) > 0 }, cmp.Comparer(bytes.Equal))
 
-// equal compares with nil and empty slices alike, and times by instant.
+// equal reports any difference between got and want. It treats nil and empty slices as equal, and compares times by
+// instant.
 func (s *subject) equal(what string, got, want any) {
 	s.Helper()
 	if diff := cmp.Diff(want, got, cmpopts.EquateEmpty(), texts); diff != "" {
@@ -245,13 +254,13 @@ func (s *subject) logs(q storage.LogsQuery) storage.LogsPage {
 	return p
 }
 
-// endless is more items or pages than any list of the suite has.
+// endless exceeds the number of items or pages in any list of the suite.
 const endless = 10_000
 
-// allState walks the keys to their end, in pages of q.Limit.
+// allState returns all matching keys, reading them in pages of q.Limit.
 func (s *subject) allState(q storage.StateQuery) (all []storage.StateChange) {
 	s.Helper()
-	for { // state has seen that Next goes on
+	for { // terminates, because s.state checks that Next advances
 		p := s.state(q)
 		all = append(all, p.Items...)
 		if q.After = p.Next; p.Next == "" {
@@ -260,7 +269,7 @@ func (s *subject) allState(q storage.StateQuery) (all []storage.StateChange) {
 	}
 }
 
-// allLogs walks the log to its end, in pages of q.Limit.
+// allLogs returns all matching log entries, reading them in pages of q.Limit.
 func (s *subject) allLogs(q storage.LogsQuery) (all []storage.Entry) {
 	s.Helper()
 	for range endless {
@@ -274,8 +283,8 @@ func (s *subject) allLogs(q storage.LogsQuery) (all []storage.Entry) {
 	return nil
 }
 
-// pages walks a list whose last page is the one that is not full. Page gives what
-// follows the last item, which is nil before the first page.
+// pages reads a paginated list until a page is not full. page returns the items after last, which is nil for the first
+// page.
 func pages[T any](s *subject, limit int, page func(last *T) ([]T, error)) (all []T) {
 	s.Helper()
 	for last := (*T)(nil); ; last = &all[len(all)-1] {
@@ -323,7 +332,7 @@ func (s *subject) allFiles(q storage.FilesQuery) []storage.File {
 	})
 }
 
-// read gives what ReadFile, ReadUpload or Export opened, to its end.
+// read returns the contents of a reader from ReadFile, ReadUpload or Export, and closes it.
 func (s *subject) read(what string, r io.ReadCloser, err error) string {
 	s.Helper()
 	if err != nil {
@@ -336,7 +345,7 @@ func (s *subject) read(what string, r io.ReadCloser, err error) string {
 	return string(b)
 }
 
-// content reads a file of object a from an offset to its end.
+// content returns a file of object "a", starting at the given offset.
 func (s *subject) content(name string, from int64) string {
 	s.Helper()
 	_, r, err := s.ReadFile(s.ctx, "a", name, from)

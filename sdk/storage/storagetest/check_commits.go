@@ -15,28 +15,36 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// awkward are texts that a line-based store gets wrong when it is careless, and keys
-// whose bytes have an order that no alphabet and no escape has.
+// awkward holds strings that can break a line-based store, and keys whose byte order differs from their alphabetical or
+// escaped order.
 var awkward = []string{
-	"plain", " ", "\t", "\n", "\r", "\r\n", "\x00", "\\", `\t`, `\n`, `\\`, "a\tb\nc\\d", "\x1b[31m", "\x7f", "a", "ab", "a\x01", "a 1", "a1", "B", "10", "9",
-	"ключ", "日本語", "🦊", "\u2028", "\ufeff", "-", "#", "key", "\tkey\tvalue\t", strings.Repeat("k", storage.MaxKey), strings.Repeat("ü", storage.MaxKey/2),
+	"plain", " ", "\t", "\n", "\r", "\r\n", "\x00", "\\", `\t`, `\n`, `\\`, "a\tb\nc\\d", "\x1b[31m", "\x7f",
+	"a", "ab", "a\x01", "a 1", "a1", "B", "10", "9",
+	"ключ", "日本語", "🦊", "\u2028", "\ufeff", "-", "#", "key", "\tkey\tvalue\t",
+	strings.Repeat("k", storage.MaxKey), strings.Repeat("ü", storage.MaxKey/2),
 }
 
-// awkwardNames are names that a store which keeps files as files gets wrong when
-// it is careless.
+// awkwardNames holds file names that can break a store that maps them to the file system.
 var awkwardNames = []string{
-	"plain.txt", "index.tsv", "%index.tsv", "index.tsv.tmp", ".tmp", "a.tmp", "%a.tmp", ".upload-1-1", "%.upload-1-1", ".hidden", "%", "%%", "...",
-	" ", "a b", "-", "~", "*", "%2F", "ключ", "日本語", "🦊", "con", strings.Repeat("n", storage.MaxFileName), "%" + strings.Repeat("n", storage.MaxFileName-1),
+	"plain.txt", "index.tsv", "%index.tsv", "index.tsv.tmp", ".tmp", "a.tmp", "%a.tmp",
+	".upload-1-1", "%.upload-1-1", ".hidden", "%", "%%", "...",
+	" ", "a b", "-", "~", "*", "%2F", "ключ", "日本語", "🦊", "con",
+	strings.Repeat("n", storage.MaxFileName), "%" + strings.Repeat("n", storage.MaxFileName-1),
 	strings.Repeat("ü", storage.MaxFileName/2),
-	"a", "a/b", "a/b/c.js", "a%2Fb", "a_b", "b", "index.tsv/a", "a/index.tsv", ".tmp/a", "a/.tmp", ".well-known/..a", strings.Repeat("n/", storage.MaxFileName/2-1) + "n",
+	"a", "a/b", "a/b/c.js", "a%2Fb", "a_b", "b", "index.tsv/a", "a/index.tsv", ".tmp/a", "a/.tmp", ".well-known/..a",
+	strings.Repeat("n/", storage.MaxFileName/2-1) + "n",
 }
 
 func checkRoundTrip(s *subject) {
-	values := []string{`""`, `null`, `true`, `0`, `-1.5e300`, `{}`, `[]`, `"\t\n\r\\\u0000"`, `{"a":[1,{"b":"ü"}]}`, " 1", "[1,\n2]", "[1,\t2]"}
+	values := []string{
+		`""`, `null`, `true`, `0`, `-1.5e300`, `{}`, `[]`, `"\t\n\r\\\u0000"`, `{"a":[1,{"b":"ü"}]}`, " 1", "[1,\n2]", "[1,\t2]",
+	}
 	c := s.make("a", 1, withVersion(1, "-- \t\r\n\x00\\ \xff\xfe\nreturn 1"))
 	for i, k := range awkward {
 		c.State = append(c.State, s.set(k, values[i%len(values)]))
-		c.Entries = append(c.Entries, storage.Entry{ID: entry(1, uint64(i+2)).ID, Time: epochStart, Level: storage.Info, Message: k + "\xff"})
+		c.Entries = append(c.Entries, storage.Entry{
+			ID: entry(1, uint64(i+2)).ID, Time: epochStart, Level: storage.Info, Message: k + "\xff",
+		})
 	}
 	for i, name := range awkwardNames {
 		f := s.put(name, s.upload(strings.Repeat(name+"\r\n\x00\xff", i%3)))
@@ -45,16 +53,18 @@ func checkRoundTrip(s *subject) {
 		}
 		c.Files = append(c.Files, f)
 	}
-	c.Entries = append(c.Entries, storage.Entry{ID: id.Entry{Station: "other", Boot: 9, Sequence: 5}, Time: epochStart.In(time.FixedZone("x", 3600)).Add(789 * time.Nanosecond),
+	c.Entries = append(c.Entries, storage.Entry{ID: id.Entry{Station: "other", Boot: 9, Sequence: 5},
+		Time:  epochStart.In(time.FixedZone("x", 3600)).Add(789 * time.Nanosecond),
 		Level: storage.Error, Message: "", Fields: []byte("{\"a\\tb\":\n\"\\n\"}")})
 	c.RequestID, c.Source = "a\tb\nc", 7
 	s.must(c, s.make("a", 2, withVersion(2, "")))
 	s.kept()
 }
 
-// checkLarge stores more of everything than a page, a message or a part of an archive has.
+// checkLarge stores more data of each kind than fits in a page, a message or an archive part.
 func checkLarge(s *subject) {
-	c := s.make("a", 1, withVersion(1, strings.Repeat("-- a line\n", 25<<10)), withFiles(s.put("f", s.upload(strings.Repeat("0123456789abcdef", 5<<16)))))
+	c := s.make("a", 1, withVersion(1, strings.Repeat("-- a line\n", 25<<10)),
+		withFiles(s.put("f", s.upload(strings.Repeat("0123456789abcdef", 5<<16)))))
 	for i := range 9 { // more than a page
 		c.State = append(c.State, s.set(fmt.Sprintf("k%02d", i), `"`+strings.Repeat(`a\tü`, 100<<10)+`"`))
 	}
@@ -75,8 +85,8 @@ func checkLarge(s *subject) {
 	s.kept()
 }
 
-// checkSequences: a store accepts the sequence that follows, and a commit that is refused leaves
-// nothing and takes those behind it in its object with it, and no other.
+// checkSequences checks that a store accepts only the next sequence number. A rejected commit must have no effect, and
+// must fail the later commits of the same object but not those of other objects.
 func checkSequences(s *subject) {
 	s.refused("first sequence 2", s.make("a", 2), outOfSequence)
 	s.must(s.make("a", 1), s.make("b", 1), s.make("a", 2), s.make("a", 3))
@@ -89,7 +99,7 @@ func checkSequences(s *subject) {
 	}
 
 	u := s.upload("x")
-	files := []storage.FileChange{s.put("f", u), s.put("g", u)} // one upload twice
+	files := []storage.FileChange{s.put("f", u), s.put("g", u)} // uses the same upload twice
 	good := s.make("b", 2)
 	for i, err := range s.commit(s.make("a", 4, withFiles(files...)), good, s.make("a", 4), s.make("a", 5), s.make("a", 1)) {
 		switch i {
@@ -104,21 +114,24 @@ func checkSequences(s *subject) {
 		}
 	}
 	s.model["b"] = append(s.model["b"], good)
-	s.must(s.make("a", 4, withFiles(files[0])), storage.Commit{Object: "c", Incarnation: 1, Sequence: 1, Stamp: s.stamp()}) // which changes nothing
+	s.must(s.make("a", 4, withFiles(files[0])),
+		storage.Commit{Object: "c", Incarnation: 1, Sequence: 1, Stamp: s.stamp()}) // an empty commit
 	s.kept()
 }
 
-// checkIncarnations: a new incarnation begins without anything of the one before, and no older one comes back.
+// checkIncarnations checks that a new incarnation starts empty and that older incarnations are rejected.
 func checkIncarnations(s *subject) {
-	s.must(s.make("a", 1, withVersion(1, "one"), withPosition(5)), s.make("a", 2, withVersion(2, "two"), withPosition(5), withState(s.set("old", "1")), withFiles(s.put("f", s.upload("old")))))
+	s.must(s.make("a", 1, withVersion(1, "one"), withPosition(5)),
+		s.make("a", 2, withVersion(2, "two"), withPosition(5), withState(s.set("old", "1")), withFiles(s.put("f", s.upload("old")))))
 	s.refused("an older position", s.make("a", 3, withPosition(4)), staleEpoch)
 	s.refused("no position after one", s.make("a", 3), staleEpoch)
 	s.refused("a new incarnation whose sequence begins again", s.make("a", 1, withIncarnation(2)), outOfSequence)
 	late, place := s.upload("made before the new incarnation"), s.logs(storage.LogsQuery{Object: "a", Limit: 1, Places: true}).Cursors[0]
-	s.must(s.make("a", 3, withIncarnation(2), withPosition(1))) // positions are those of one incarnation
+	s.must(s.make("a", 3, withIncarnation(2), withPosition(1))) // positions restart in each incarnation
 	s.same("in a new incarnation")
 	s.refused("an older incarnation", s.make("a", 4, withPosition(9)), staleEpoch)
-	s.refused("a version number of the older incarnation", s.make("a", 4, withIncarnation(2), withPosition(1), withVersion(1, "x")), invalid)
+	s.refused("a version number of the older incarnation",
+		s.make("a", 4, withIncarnation(2), withPosition(1), withVersion(1, "x")), invalid)
 	_, err := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Oldest: true, Limit: 1, Cursor: place})
 	s.kind("a cursor of the older incarnation's log", err, invalid)
 	_, err = s.Version(s.ctx, "a", 2)
@@ -129,19 +142,21 @@ func checkIncarnations(s *subject) {
 	s.kept()
 	s.refused("an older position, opened again", s.make("a", 5, withIncarnation(2), withPosition(1)), staleEpoch)
 
-	// Two more incarnations in one batch, the last of which brings versions again.
+	// Start two more incarnations in one batch. The second one has versions again.
 	s.must(s.make("a", 5, withIncarnation(3), withFiles(s.put("f", s.upload("3")))),
-		s.make("a", 6, withIncarnation(5), withVersion(2, "two"), withFiles(s.put("g", s.upload("5")))), s.make("a", 7, withIncarnation(5), withVersion(3, "three")))
+		s.make("a", 6, withIncarnation(5), withVersion(2, "two"), withFiles(s.put("g", s.upload("5")))),
+		s.make("a", 7, withIncarnation(5), withVersion(3, "three")))
 	s.refused("a version that is there", s.make("a", 8, withIncarnation(5), withVersion(3, "three")), invalid)
 	s.kept()
 }
 
-// checkTombstones: a deletion is kept with its stamp, until what was deleted comes back.
+// checkTombstones checks that a deletion is kept with its stamp until the key or file is recreated.
 func checkTombstones(s *subject) {
 	s.must(s.make("a", 1, withFiles(s.put("f", s.upload("one")), s.put("g", s.upload("")))))
 	gone := s.unset("n")
 	gone.Stamp.Station = "elsewhere"
-	s.must(s.make("a", 2, withState(gone, s.unset("never")), withFiles(s.remove("f"), s.remove("never"), s.put("g", s.upload("two, longer")))))
+	s.must(s.make("a", 2, withState(gone, s.unset("never")),
+		withFiles(s.remove("f"), s.remove("never"), s.put("g", s.upload("two, longer")))))
 	_, _, err := s.ReadFile(s.ctx, "a", "f", 0)
 	s.kind("ReadFile of a deleted file", err, notFound)
 	s.kept()
@@ -149,11 +164,11 @@ func checkTombstones(s *subject) {
 	s.kept()
 }
 
-// checkForgotten: deletions up to a stamp are not given any more, later ones are, and what was
-// deleted does not come back, however the store tidies up.
+// checkForgotten checks that tombstones up to the Forget stamp disappear, that later ones remain, and that compaction
+// never restores deleted data.
 func checkForgotten(s *subject) {
 	sequence := uint64(0)
-	// change sets or deletes keys of 500 bytes: of many such, stores that merge files have some to merge.
+	// change sets or deletes 500-byte keys. Many such keys trigger compaction in stores that merge files.
 	change := func(from, to int, deleted bool) hlc.Time {
 		sequence++
 		c := s.make("a", sequence, withState(), withEntries())
@@ -179,7 +194,7 @@ func checkForgotten(s *subject) {
 	until := change(10, keys, true)
 	change(8, 10, true)
 	forget(until, withFiles(s.remove("g")))
-	// At once: a moment later the store may have taken the rows away.
+	// Check immediately, before the store has had time to remove the rows.
 	if list := s.allFiles(storage.FilesQuery{Object: "a", Limit: 9, Tombstones: true}); len(list) != 1 {
 		s.Errorf("the tombstones of files are %+v, want that of g: the other is forgotten", list)
 	}
@@ -196,8 +211,8 @@ func checkForgotten(s *subject) {
 	s.kept()
 }
 
-// checkWorking: what the script file holds is noted with a commit, on its own or with
-// the version, until the next note of it.
+// checkWorking checks that a commit records which version the script file holds, with or without a new version, and
+// that the value persists until another commit sets it.
 func checkWorking(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "one")))
 	s.same("with a version from elsewhere")
@@ -213,7 +228,7 @@ func checkWorking(s *subject) {
 	s.kept()
 }
 
-// checkRuns: a text stays with the object until a commit brings another one, or a new incarnation begins.
+// checkRuns checks that Runs persists until another commit sets it or a new incarnation starts.
 func checkRuns(s *subject) {
 	s.must(s.make("a", 1, withRuns("1/0/0/")))
 	s.must(s.make("a", 2))
@@ -224,7 +239,7 @@ func checkRuns(s *subject) {
 	s.kept()
 }
 
-// checkInvalid: what the store could not give back as it was is refused.
+// checkInvalid checks that the store rejects commits that it could not return unchanged.
 func checkInvalid(s *subject) {
 	s.must(s.make("a", 1, withVersion(1, "one")))
 	u := s.upload("x")
@@ -310,21 +325,21 @@ func manyUses() (list []storage.Use) {
 	return list
 }
 
-// checkConcurrent reads while another goroutine commits. Each commit sets two keys and a file
-// and logs one entry, all with its sequence: a reader must see at least what was acknowledged
-// before it began, and never half of a commit.
+// checkConcurrent reads while another goroutine commits. Each commit writes its sequence number to two keys, a file and
+// a log entry. A read must see every commit acknowledged before it started, and never a partial commit.
 func checkConcurrent(s *subject) {
 	var acked atomic.Uint64
 	look := func() error { return s.readOnce(acked.Load()) }
 	commit := func(n uint64) {
-		s.must(s.make("a", n, withState(s.set("m", fmt.Sprint(n)), s.set("n", fmt.Sprint(n))), withFiles(s.put("f", s.upload(fileOf(n))))), s.make("b", n))
+		s.must(s.make("a", n, withState(s.set("m", fmt.Sprint(n)), s.set("n", fmt.Sprint(n))),
+			withFiles(s.put("f", s.upload(fileOf(n))))), s.make("b", n))
 		acked.Store(n)
 	}
 	commit(1)
 	if err := plugintest.Beside(func() {
 		for n := uint64(2); n <= 100; n++ {
 			commit(n)
-			if n%20 == 0 { // also without luck in the scheduling
+			if n%20 == 0 { // guarantee some reads regardless of scheduling
 				if err := look(); err != nil {
 					s.Fatalf("%v", err)
 				}
@@ -335,10 +350,10 @@ func checkConcurrent(s *subject) {
 	}
 }
 
-// fileOf gives the content of a file that says everywhere which one it is.
+// fileOf returns file content that repeats n, so that any part of it identifies the file.
 func fileOf(n uint64) string { return strings.Repeat(fmt.Sprintf("%08d", n), 10<<10) }
 
-// readOnce reads the object a, of which a commit was acknowledged.
+// readOnce reads object "a" and checks that it is consistent and at least as new as commit acked.
 func (s *subject) readOnce(acked uint64) error {
 	o, err1 := s.Load(s.ctx, "a")
 	p, err2 := s.Logs(s.ctx, storage.LogsQuery{Object: "a", Limit: 3})
@@ -367,7 +382,7 @@ func (s *subject) readOnce(acked uint64) error {
 	return nil
 }
 
-// checkOwnership changes everything that it passed and got, and looks again.
+// checkOwnership modifies the slices passed to and returned by the store, and checks that the store is unaffected.
 func checkOwnership(s *subject) {
 	c := s.make("a", 1, withVersion(1, "return 1"))
 	s.must(c)
@@ -381,7 +396,11 @@ func checkOwnership(s *subject) {
 		}
 		o.State[0].Key, o.Log[0].Message = "spoilt", "spoilt"
 	}
-	spoil(whole{Object: storage.Object{State: slices.Clone(c.State)}, Log: slices.Clone(c.Entries), Versions: []storage.Version{*c.Version}})
+	spoil(whole{
+		Object:   storage.Object{State: slices.Clone(c.State)},
+		Log:      slices.Clone(c.Entries),
+		Versions: []storage.Version{*c.Version},
+	})
 	for range 3 {
 		s.same("after the caller changed what it gave and got")
 		spoil(s.whole("a", 9))

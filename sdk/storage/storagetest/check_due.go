@@ -7,15 +7,16 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// soon is when objects of the suite are due.
+// soon is the due time that the suite uses.
 var soon = uint64(epochStart.UnixMicro())
 
-// checkDue: an object is due when its last commit said, in each incarnation and however often the store is opened. One that was
-// imported is held until its first commit.
+// checkDue checks that an object's due time is that of its last commit, across incarnations and restarts. An imported
+// object is storage.Held until its first commit.
 func checkDue(s *subject) {
 	s.must(s.make("a", 1, withDue(soon)), s.make("b", 1), s.make("idle", 1, withDue(soon+1)))
 	s.kept()
-	s.must(s.make("a", 2, withDue(soon+2), withState(), withEntries()), s.make("b", 2, withDue(soon)), s.make("b", 3)) // nothing else changes a
+	s.must(s.make("a", 2, withDue(soon+2), withState(), withEntries()),
+		s.make("b", 2, withDue(soon)), s.make("b", 3)) // only Due changes in "a"
 	s.kept()
 	s.must(s.make("a", 3), s.make("b", 4, withIncarnation(2), withDue(soon)))
 	s.kept()
@@ -31,7 +32,7 @@ func checkDue(s *subject) {
 	}
 }
 
-// acts checks that an object which was imported is held, and due when its first commit says.
+// acts checks that an imported object is storage.Held, and then has the due time of its first commit.
 func (s *subject) acts(name id.Object, first storage.Commit) {
 	s.Helper()
 	due := func(when string, want uint64) {

@@ -23,15 +23,15 @@ func checkUnknown(s *subject) {
 	s.equal("Objects of an empty store", s.allObjects(storage.ObjectsQuery{Limit: 10}), []storage.ObjectInfo(nil))
 }
 
-// checkLists: objects, keys and files are listed in the order of their bytes, with any prefix and from
-// any place on, whether or not there is something at that place.
+// checkLists checks that objects, keys and files are listed in byte order, for any prefix and from any starting point,
+// whether or not an item exists at that point.
 func checkLists(s *subject) {
 	names := []string{"b", "a", "a.b", "a-b", "a_b", "ab", "a0", "zz", "chat", "chat.1", "chat.10", "chat.2"}
 	for i, n := range names {
 		s.must(s.make(id.Object(n), 1))
 		if i == 5 {
 			s.reopen()
-			s.allObjects(storage.ObjectsQuery{Limit: 3}) // a list that objects join afterwards
+			s.allObjects(storage.ObjectsQuery{Limit: 3}) // list now, so that more objects are added after a listing
 		}
 	}
 	var state []storage.StateChange
@@ -69,8 +69,12 @@ func checkLists(s *subject) {
 		for _, l := range lists {
 			names := slices.Sorted(slices.Values(l.names))
 			for i, prefix := range []string{"", "a", "chat.", "%", "\t", "\xe6", "\xff", "nothing", strings.Repeat("p", 2000)} {
-				for _, after := range slices.Concat([]string{"", "\xff", strings.Repeat("p", 2000), names[i] + "!"}, names[i:min(i+4, len(names))]) {
-					want := slices.DeleteFunc(slices.Clone(names), func(n string) bool { return n <= after || !strings.HasPrefix(n, prefix) })
+				for _, after := range slices.Concat(
+					[]string{"", "\xff", strings.Repeat("p", 2000), names[i] + "!"},
+					names[i:min(i+4, len(names))],
+				) {
+					want := slices.DeleteFunc(slices.Clone(names),
+						func(n string) bool { return n <= after || !strings.HasPrefix(n, prefix) })
 					for _, limit := range []int{1, 5} {
 						s.equal(fmt.Sprintf("%s with %.9q after %.9q", l.what, prefix, after), l.list(prefix, after, limit), want)
 					}
@@ -88,8 +92,8 @@ func keysOf(list []storage.StateChange) (keys []string) {
 	return keys
 }
 
-// checkStateWhileCommitting walks while keys come and go around the position:
-// those that stay are met once each.
+// checkStateWhileCommitting pages through the state while keys near the cursor are added and deleted. Each remaining
+// key must appear exactly once.
 func checkStateWhileCommitting(s *subject) {
 	var stay []string
 	var state []storage.StateChange
@@ -109,7 +113,8 @@ func checkStateWhileCommitting(s *subject) {
 		}
 		q.After = p.Next
 		at := 4 * min(i, 14)
-		s.must(s.make("a", uint64(2*i+2), withState(s.set(stay[at]+"x", "1"), s.set(stay[(at+31)%60]+"y", "1"), s.set(stay[0]+fmt.Sprint(i), "1"))),
+		s.must(s.make("a", uint64(2*i+2),
+			withState(s.set(stay[at]+"x", "1"), s.set(stay[(at+31)%60]+"y", "1"), s.set(stay[0]+fmt.Sprint(i), "1"))),
 			s.make("a", uint64(2*i+3), withState(s.unset(stay[at]+"x"))))
 		if i == 5 {
 			s.reopen()
@@ -118,7 +123,7 @@ func checkStateWhileCommitting(s *subject) {
 	s.equal("the keys that stayed", met, stay)
 }
 
-// sequences gives the entries' sequences.
+// sequences returns the sequence numbers of the entries.
 func sequences(list []storage.Entry) (n []uint64) {
 	for _, e := range list {
 		n = append(n, e.ID.Sequence)
@@ -126,7 +131,7 @@ func sequences(list []storage.Entry) (n []uint64) {
 	return n
 }
 
-// span gives the numbers from a to b.
+// span returns the numbers from a to b, inclusive.
 func span(a, b uint64) (list []uint64) {
 	for ; a <= b; a++ {
 		list = append(list, a)
@@ -136,8 +141,8 @@ func span(a, b uint64) (list []uint64) {
 
 func second(n int) time.Time { return epochStart.Add(time.Duration(n) * time.Second) }
 
-// checkLogQueries asks for entries by their times, texts, fields and levels. Entries 3 and 6 arrived
-// late: they count as of the newest entry before them.
+// checkLogQueries filters entries by time, text, field and level. Entries 3 and 6 arrive late, so time filters use the
+// time of the newest entry before them.
 func checkLogQueries(s *subject) {
 	var log []storage.Entry
 	for i, e := range []struct {
@@ -189,7 +194,8 @@ func checkLogQueries(s *subject) {
 			{query{Text: "null"}, []uint64{6}}, {query{Text: "deep"}, nil}, {query{Text: "ω\n"}, []uint64{5}},
 			{query{Text: strings.Repeat("x", storage.MaxText), Fields: make([]storage.FieldFilter, storage.MaxFields)}, nil},
 			{field("user", "ann"), []uint64{4}}, {field("user", "{}"), []uint64{7}}, {field("n", "42"), []uint64{4, 6}},
-			{field("n", "42", "user", "Ann"), []uint64{6}}, {field("n", "42", "user", "bob"), nil}, {field("f", "4.20"), []uint64{4}}, {field("f", "4.2"), nil},
+			{field("n", "42", "user", "Ann"), []uint64{6}}, {field("n", "42", "user", "bob"), nil},
+			{field("f", "4.20"), []uint64{4}}, {field("f", "4.2"), nil},
 			{field("none", "null"), []uint64{6}}, {field("a\tb", "false"), []uint64{6}}, {field("list", `[1,{"x":"y z"}]`), []uint64{5}},
 			{field("empty", ""), []uint64{5}}, {field("missing", ""), nil}, {field(storage.VersionField, "33"), []uint64{5}},
 		} {
@@ -205,12 +211,13 @@ func checkLogQueries(s *subject) {
 				s.places(q, 7)
 			}
 		}
-		s.equal("times in a log without entries", s.allLogs(query{Object: "quiet", Since: second(1), Until: second(2), Limit: 1}), []storage.Entry(nil))
+		s.equal("times in a log without entries",
+			s.allLogs(query{Object: "quiet", Since: second(1), Until: second(2), Limit: 1}), []storage.Entry(nil))
 		s.reopen()
 	}
 }
 
-// places checks that the cursors of a page lead to what stands behind them, in a log of entries 1 to last.
+// places checks that each cursor of a page leads to the entries after it. The log must hold entries 1 to last.
 func (s *subject) places(q storage.LogsQuery, last uint64) {
 	s.Helper()
 	p := s.logs(q)
@@ -219,11 +226,11 @@ func (s *subject) places(q storage.LogsQuery, last uint64) {
 	}
 }
 
-// checkLogWhileAppending walks through a range of times in both directions, and reads what comes as a
-// follower does, whose connection breaks now and then, while the log grows and the store is opened again.
+// checkLogWhileAppending pages through a time range in both directions, and follows the log like a client whose
+// connection sometimes drops, while entries are appended and the store is reopened.
 func checkLogWhileAppending(s *subject) {
 	n := uint64(0)
-	add := func(at int) { // two entries, the second of which is late
+	add := func(at int) { // adds two entries; the second arrives late
 		n += 2
 		early, late := entry(1, n-1), entry(1, n)
 		early.Time, late.Time = second(at), second(at-9)
@@ -250,7 +257,7 @@ func checkLogWhileAppending(s *subject) {
 			}
 		}
 		p := s.logs(storage.LogsQuery{Object: "a", Oldest: true, Limit: 3, Cursor: follower, Places: true})
-		keep := min(1+round%3, len(p.Entries)) // the connection broke behind these
+		keep := min(1+round%3, len(p.Entries)) // the connection drops after these entries
 		followed = append(followed, sequences(p.Entries[:keep])...)
 		if keep > 0 {
 			follower = p.Cursors[keep-1]
@@ -271,7 +278,7 @@ func checkLogWhileAppending(s *subject) {
 	s.equal("what a follower got", append(followed, s.behind("a", follower)...), span(1, n))
 }
 
-// behind gives the entries that an Oldest query finds from a cursor on.
+// behind returns the sequence numbers that an oldest-first query finds after cursor.
 func (s *subject) behind(name id.Object, cursor string) []uint64 {
 	s.Helper()
 	if cursor == "" {
@@ -280,10 +287,10 @@ func (s *subject) behind(name id.Object, cursor string) []uint64 {
 	return sequences(s.allLogs(storage.LogsQuery{Object: name, Oldest: true, Limit: 100, Cursor: cursor}))
 }
 
-// checkSizes: whatever an object has counts, in the moment in which it is stored and after opening again.
+// checkSizes checks that every kind of data counts toward an object's size, both immediately and after reopening.
 func checkSizes(s *subject) {
 	const large = 256 << 10
-	random := make([]byte, large/2)                 // a store may compress
+	random := make([]byte, large/2)                 // random, because a store may compress
 	_, _ = rand.NewChaCha8([32]byte{}).Read(random) // never fails
 	text := hex.EncodeToString(random)
 	entries := make([]storage.Entry, 2*storage.MaxPage)
@@ -320,7 +327,7 @@ func checkSizes(s *subject) {
 	s.kind("Sizes of more than a page", err, invalid)
 }
 
-// checkBadQueries asks for what is none, of an object that is there and of one that is not.
+// checkBadQueries checks the errors for invalid queries, on both an existing and a missing object.
 func checkBadQueries(s *subject) {
 	for n := range uint64(5) {
 		s.must(s.make("a", n+1, withFiles(s.put("f", s.upload("0123456789")))))
@@ -340,7 +347,8 @@ func checkBadQueries(s *subject) {
 			s.kind(fmt.Sprintf("Objects with limit %d", limit), err, invalid)
 		}
 		for _, q := range []storage.LogsQuery{
-			{Cursor: "x"}, {Cursor: "-1"}, {Cursor: next + "0000000000"}, {Cursor: next, Oldest: true}, {Levels: []storage.Level{"LOUD"}}, {Since: second(2), Until: second(1)},
+			{Cursor: "x"}, {Cursor: "-1"}, {Cursor: next + "0000000000"}, {Cursor: next, Oldest: true},
+			{Levels: []storage.Level{"LOUD"}}, {Since: second(2), Until: second(1)},
 			{Text: strings.Repeat("x", storage.MaxText+1)}, {Fields: make([]storage.FieldFilter, storage.MaxFields+1)},
 		} {
 			q.Object, q.Limit = name, 1

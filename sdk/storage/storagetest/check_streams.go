@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage/archive"
 )
 
-// noUpload checks that a commit is refused for its upload.
+// noUpload checks that a commit is rejected with the code no_upload.
 func (s *subject) noUpload(what string, c storage.Commit) {
 	s.Helper()
 	err := s.commit(c)[0]
@@ -25,7 +25,8 @@ func (s *subject) noUpload(what string, c storage.Commit) {
 	}
 }
 
-// checkUploads: an upload is for one commit of its object, until somebody drops it or the store ends.
+// checkUploads checks that an upload can be used by one commit of its object, until it is dropped or the store is
+// closed.
 func checkUploads(s *subject) {
 	first := s.upload("one")
 	s.must(s.make("a", 1, withFiles(s.put("f", first))), s.make("b", 1))
@@ -43,7 +44,7 @@ func checkUploads(s *subject) {
 	s.noUpload("another size", twist(func(c *storage.FileChange) { c.Size++ }))
 	s.noUpload("an upload twice", s.make("a", 2, withFiles(s.put("f", u), s.put("g", u))))
 	s.noUpload("another object's upload", s.make("b", 2, withFiles(s.put("f", u))))
-	// Each of them left the upload as it was; so does a commit out of sequence.
+	// None of these commits consumed the upload. Neither does a commit that is out of sequence.
 	s.refused("sequence 3 after 1", s.make("a", 3, withFiles(s.put("f", u))), outOfSequence)
 	s.drop("b", u.ID)
 	s.must(s.make("a", 2, withFiles(s.put("f", u))))
@@ -77,8 +78,8 @@ func (s *subject) unread(what string, object id.Object, upload string) {
 	s.kind("ReadUpload of "+what, err, notFound)
 }
 
-// checkOpenReaders: what is being read is read to its end, whatever becomes of it, and nothing is
-// left of readers that are closed early.
+// checkOpenReaders checks that an open reader returns all its data even if the source is changed or removed, and that
+// readers closed early leak nothing.
 func checkOpenReaders(s *subject) {
 	old, dropped := strings.Repeat("old", 1<<20), strings.Repeat("dropped", 1<<18)
 	s.must(s.make("a", 1, withFiles(s.put("f", s.upload(old)), s.put("g", s.upload(old)))))
@@ -132,17 +133,17 @@ func checkOpenReaders(s *subject) {
 	s.kept()
 }
 
-// failing gives some bytes and then an error.
+// failing returns a reader that yields n bytes and then err.
 func failing(n int, err error) io.Reader {
 	return io.MultiReader(bytes.NewReader(make([]byte, n)), iotest.ErrReader(err))
 }
 
-// readerFunc is an io.Reader.
+// readerFunc adapts a function to io.Reader.
 type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
 
-// checkReaderError: the error of a reader is given back as it is, and leaves nothing.
+// checkReaderError checks that the store returns a reader's error unchanged and keeps no partial data.
 func checkReaderError(s *subject) {
 	slow := errs.New(errs.BodyTimeout, "slow", "It came too slowly.")
 	for _, size := range []int{0, 10, 3 << 20} {
@@ -161,9 +162,10 @@ func checkReaderError(s *subject) {
 	}
 }
 
-// checkImport: an import that fails leaves nothing, and is repeated at once.
+// checkImport checks that a failed import leaves nothing behind and can be retried immediately.
 func checkImport(s *subject) {
-	s.must(s.make("a", 1, withVersion(1, "return 1"), withFiles(s.put("f", s.upload("some bytes\x00\xff")), s.remove("g"))), s.make("a", 2, withState(s.unset("gone"))))
+	s.must(s.make("a", 1, withVersion(1, "return 1"), withFiles(s.put("f", s.upload("some bytes\x00\xff")), s.remove("g"))),
+		s.make("a", 2, withState(s.unset("gone"))))
 	archive := s.export("a")
 	try := func(what string, r io.Reader, want ...errs.Kind) {
 		s.Helper()
@@ -176,7 +178,7 @@ func checkImport(s *subject) {
 		try("of the beginning of an archive", strings.NewReader(archive[:n]), invalid, errs.Corrupt)
 	}
 	for at := 600; at < len(archive)-1024; at += 331 {
-		if bad := []byte(archive); bad[at] != 0 { // padding
+		if bad := []byte(archive); bad[at] != 0 { // skip padding
 			bad[at] ^= 4
 			try("with a flipped bit", bytes.NewReader(bad), invalid, errs.Corrupt)
 		}
@@ -211,9 +213,11 @@ func checkImport(s *subject) {
 	s.equal("the file of an object that was imported", s.whole("b", 9).Files, s.whole("a", 9).Files)
 }
 
-// checkImportOverDeleted: an import may take the place of a deleted object, and of no other. Nothing of the deleted one comes back.
+// checkImportOverDeleted checks that an import can replace only a deleted object, and that it restores none of that
+// object's data.
 func checkImportOverDeleted(s *subject) {
-	s.must(s.make("a", 1, withVersion(1, "return 1"), withFiles(s.put("f", s.upload("a")))), s.make("a", 2, withVersion(4, "return 4"), withState(s.unset("gone"))))
+	s.must(s.make("a", 1, withVersion(1, "return 1"), withFiles(s.put("f", s.upload("a")))),
+		s.make("a", 2, withVersion(4, "return 4"), withState(s.unset("gone"))))
 	whole := s.export("a")
 	after := func(a archive.After) string {
 		var b strings.Builder
@@ -252,5 +256,5 @@ func checkImportOverDeleted(s *subject) {
 		s.reopen()
 	}
 	s.acts("b", s.make("b", 5, withIncarnation(3), withPosition(8), withVersion(7, "return 7"), withDue(soon)))
-	delete(s.model, "b") // it does not know of imports
+	delete(s.model, "b") // the model does not support imports
 }

@@ -11,8 +11,7 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// ThroughGRPC gives a Maker whose stores are reached as the kernel reaches a
-// plugin: through the RPC layer and gRPC.
+// ThroughGRPC wraps fresh so that its stores are accessed through the RPC layer, as the kernel accesses a plugin.
 func ThroughGRPC(fresh Maker) Maker {
 	return func(t *testing.T) storage.Storage {
 		t.Helper()
@@ -20,8 +19,8 @@ func ThroughGRPC(fresh Maker) Maker {
 	}
 }
 
-// Connect gives a store as the kernel sees it: through the RPC layer and gRPC, until
-// the test ends.
+// Connect returns a client that accesses s through the RPC layer, as the kernel does. The connection is closed when the
+// test ends.
 func Connect(t testing.TB, s storage.Storage) storage.Storage {
 	t.Helper()
 	client, disconnect := connect(t, s)

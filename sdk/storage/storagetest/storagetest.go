@@ -1,13 +1,13 @@
-// Package storagetest is the storage contract as a test suite without optional
-// parts, and Memory, a store in memory (package kv over package memdb) that other
-// tests use where they need storage which can be delayed, failed or crashed.
+// Package storagetest provides the conformance suite for storage plugins. No part of the suite is optional. The package
+// also provides Memory, an in-memory store (package kv on top of package memdb) for tests that need to delay, fail or
+// crash storage.
 //
-// A storage plugin's own test is one line per way of opening it:
+// A storage plugin's test needs one line for each way of opening the plugin:
 //
 //	storagetest.Run(t, func(t *testing.T) storage.Storage { return New(…) })
 //
-// The suite sees a store from outside, through closing and opening it. It
-// cannot see what a power cut does to it: each plugin tests that by itself.
+// The suite treats a store as a black box that it closes and reopens. It cannot simulate a power failure, so each
+// plugin must test that itself.
 package storagetest
 
 import (
@@ -23,14 +23,12 @@ import (
 	"github.com/dbbasic/station/sdk/storage"
 )
 
-// Maker gives a store that waits for Configure, as the kernel starts one. The
-// suite configures it, closes it, and configures another with the same DataDir,
-// which must show what was acknowledged before.
+// Maker returns an unconfigured store. The suite configures it, closes it, and then configures another one with the
+// same DataDir, which must contain everything that the first one acknowledged.
 type Maker func(t *testing.T) storage.Storage
 
-// Run runs the suite, one subtest per law, each on a fresh data folder. The flag
-// -rapid.checks of the test says how often its property is tried: 15 times by
-// default.
+// Run runs the suite with one subtest per check, each in a new data folder. The -rapid.checks flag sets the number of
+// property test runs; the default is 15.
 func Run(t *testing.T, fresh Maker) {
 	given := false
 	flag.Visit(func(f *flag.Flag) { given = given || f.Name == "rapid.checks" })
@@ -44,14 +42,14 @@ func Run(t *testing.T, fresh Maker) {
 			c.run(newSubject(t, t, fresh))
 		})
 	}
-	if t.Failed() { // they would say the same, in many more words
+	if t.Failed() { // the property test would report the same failures less clearly
 		t.Log("The random test Property runs once these laws are kept.")
 		return
 	}
 	t.Run("Property", func(t *testing.T) { property(newSubject(t, t, fresh)) })
 }
 
-// check is one law.
+// check tests one requirement of the storage contract.
 type check struct {
 	name string
 	run  func(s *subject)
@@ -87,10 +85,10 @@ var checks = []check{
 	{"Closed", checkClosed},
 }
 
-// testStation is the station of every data folder of the suite.
+// testStation is the station ID of every data folder in the suite.
 const testStation id.Station = "st-1"
 
-// subject is a store under test with what a check needs to drive it.
+// subject is a store under test, with the state that the checks need.
 type subject struct {
 	plugintest.Verdict
 	storage.Storage // the open store
@@ -99,10 +97,10 @@ type subject struct {
 	ctx      context.Context
 	fresh    Maker
 	config   plugin.Config
-	tick     uint64        // counts the stamps given out
-	model    model         // what it must hold
-	prefix   string        // of the names of all objects that the model has
-	patience time.Duration // for what must happen, on a machine that has other things to do
+	tick     uint64        // the number of stamps issued
+	model    model         // the expected contents
+	prefix   string        // the name prefix of all objects in the model
+	patience time.Duration // the timeout for expected events; generous, for busy machines
 }
 
 func newSubject(t *testing.T, v plugintest.Verdict, fresh Maker) *subject {
@@ -129,7 +127,7 @@ func configured(t *testing.T, s storage.Storage, c plugin.Config) storage.Storag
 	return s
 }
 
-// reopen closes the store and opens it again over the same folder.
+// reopen closes the store and opens a new one in the same folder.
 func (s *subject) reopen() {
 	s.Helper()
 	if err := s.Close(s.ctx); err != nil {
@@ -138,7 +136,7 @@ func (s *subject) reopen() {
 	s.open()
 }
 
-// checkPlugin checks what all plugins have in common.
+// checkPlugin checks the behavior common to all plugins.
 func checkPlugin(s *subject) {
 	if h := s.Health(s.ctx); !h.OK {
 		s.Errorf("Health() = %+v after Configure, want OK", h)
@@ -152,18 +150,20 @@ func checkPlugin(s *subject) {
 	})
 }
 
-// checkBoots: boots rise, also above each that an entry names which was committed or imported,
-// and so does the highest stamp.
+// checkBoots checks that the boot number increases and exceeds that of every committed or imported entry, and that the
+// highest stamp increases too.
 func checkBoots(s *subject) {
 	first := s.boot().Number
 	if first == 0 {
 		s.Errorf("first boot is 0, want at least 1")
 	}
 	c := s.make("a", 1, withEntries(entry(first, 3), entry(first, 2), entry(40, 91)), withFiles(s.put("f", s.upload(""))))
-	c.Entries = append(c.Entries, storage.Entry{ID: id.Entry{Station: "elsewhere", Boot: first, Sequence: 90}, Time: epochStart, Level: storage.Info})
+	c.Entries = append(c.Entries, storage.Entry{
+		ID: id.Entry{Station: "elsewhere", Boot: first, Sequence: 90}, Time: epochStart, Level: storage.Info,
+	})
 	c.State[0].Stamp.Time += 7 << 16 // a change made elsewhere, later than the commit
 	high := c.State[0].Stamp.Time
-	s.must(c, s.make("a", 2, withIncarnation(2), withEntries())) // whose entries do not get old ids
+	s.must(c, s.make("a", 2, withIncarnation(2), withEntries())) // the new incarnation must not reuse entry IDs
 	s.same("of which entries count")
 	late := s.make("a", 3, withIncarnation(2), withEntries(entry(first, 9), entry(50, 1)), withFiles(s.put("f", s.upload(""))))
 	late.Files[0].Stamp.Time = high + 1
@@ -205,7 +205,8 @@ func checkClosed(s *subject) {
 	_, files := s.Files(s.ctx, storage.FilesQuery{Object: "a", Limit: 1})
 	_, _, file := s.ReadFile(s.ctx, "a", "f", 0)
 	for what, err := range map[string]error{
-		"Commit": results[0], "the second commit": results[1], "Boot": boot, "Load": load, "State": state, "Logs": logs, "Objects": objects, "Sizes": sizes,
+		"Commit": results[0], "the second commit": results[1], "Boot": boot, "Load": load,
+		"State": state, "Logs": logs, "Objects": objects, "Sizes": sizes,
 		"Export": export, "Import": imported, "Versions": versions, "Version": version, "WriteFile": write, "ReadUpload": upload,
 		"DropUpload": s.DropUpload(s.ctx, "a", "1-1"), "Files": files, "ReadFile": file,
 	} {
