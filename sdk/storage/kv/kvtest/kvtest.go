@@ -1,10 +1,10 @@
-// Package kvtest is what package kv asks of a database, as a test suite without
-// optional parts. The test of a storage over a kv.DB is one line:
+// Package kvtest provides the conformance suite for kv.DB implementations. No part of the suite is optional. Testing a
+// storage built on a kv.DB takes one line:
 //
 //	func TestStorage(t *testing.T) { kvtest.Run(t, options) }
 //
-// The suite sees a database from outside, through closing and opening it. It cannot see
-// what a power cut does to it: PLUGINS.md says which settings of common databases are safe.
+// The suite treats a database as a black box that it closes and reopens. It cannot simulate a power failure; PLUGINS.md
+// lists the safe settings for common databases.
 package kvtest
 
 import (
@@ -26,9 +26,8 @@ import (
 	"github.com/dbbasic/station/sdk/storage/storagetest"
 )
 
-// Run tests the database that o opens with the defaults of its options: first the laws of
-// kv.DB, one subtest for each, in a fresh folder. Once it keeps them, it tests the storage
-// that comes of it as storagetest does.
+// Run tests the database that o opens, using the default options. It first checks the kv.DB contract with one subtest
+// per check, each in a new folder. If those pass, it runs the storagetest suite on the resulting storage.
 func Run(t *testing.T, o kv.Options) {
 	v, err := o.Info.Options.Parse(nil)
 	if err != nil {
@@ -45,14 +44,13 @@ func Run(t *testing.T, o kv.Options) {
 		storagetest.Run(t, func(t *testing.T) storage.Storage {
 			o.Log = slog.New(slog.NewTextHandler(t.Output(), nil))
 			s := kv.New(o)
-			t.Cleanup(func() { _ = s.Close(context.Background()) }) // the suite has closed it, or has failed
+			t.Cleanup(func() { _ = s.Close(context.Background()) }) // already closed unless the suite failed
 			return s
 		})
 	})
 }
 
-// opener opens the database of a folder. Opened again after a Close it must hold
-// what was in it before.
+// opener opens the database in a folder. A database that is closed and reopened must keep its contents.
 type opener func(dir string) (kv.DB, error)
 
 func laws(t *testing.T, open opener) {
@@ -65,7 +63,7 @@ func laws(t *testing.T, open opener) {
 	}
 }
 
-// check is one law.
+// check tests one requirement of the kv.DB contract.
 type check struct {
 	name string
 	run  func(s *subject)
@@ -112,11 +110,11 @@ func (s *subject) close() {
 	s.DB = nil
 }
 
-// rows are those of a database, or some of them.
+// rows maps keys to values.
 type rows = map[string]string
 
-// try puts and deletes in an Update, and gives the error of that or of then, which it ends with. The
-// memory of what was put belongs to the caller again, who uses it for something else.
+// try runs an Update that stores put, deletes gone and finally calls then. It returns the Update's error. Afterward it
+// clears the buffers passed to Put, to catch a database that retains them.
 func (s *subject) try(put rows, gone []string, then func(w kv.Writer) error) error {
 	var given [][]byte
 	err := s.Update(func(w kv.Writer) error {
@@ -163,7 +161,7 @@ func (s *subject) get(r kv.Reader, key string) string {
 	return string(v)
 }
 
-// keys gives the keys of a range, with their values behind a "=".
+// keys returns up to limit rows of a range as "key=value" strings.
 func (s *subject) keys(r kv.Reader, from, to string, down bool, limit int) []string {
 	s.Helper()
 	var list []string
@@ -183,8 +181,8 @@ func (s *subject) equal(what string, got, want any) {
 	}
 }
 
-// checkContent compares the database with a map after each of some Updates: within it, in a
-// View behind it, and opened again.
+// checkContent runs several Updates and compares the database with a map three times for each: inside the Update, in a
+// later View, and after reopening.
 func checkContent(s *subject) {
 	model := rows{}
 	update := func(want error, put rows, gone ...string) {
@@ -226,8 +224,7 @@ func checkContent(s *subject) {
 	update(nil, nil, "B", "\x80", "z")
 }
 
-// holds compares what a reader gives with a map: each key, and ranges from and to any
-// place at and between the keys.
+// holds compares r with model. It checks every key, and every range whose bounds are at or between the keys.
 func (s *subject) holds(when string, r kv.Reader, model rows) {
 	s.Helper()
 	keys := slices.Sorted(maps.Keys(model))
@@ -258,7 +255,7 @@ func (s *subject) holds(when string, r kv.Reader, model rows) {
 	}
 }
 
-// checkMoment changes the database while a View runs.
+// checkMoment checks that a View does not see a concurrent Update.
 func checkMoment(s *subject) {
 	s.update(rows{"a": "1", "b": "1"})
 	updated, failed := make(chan struct{}), error(nil)
@@ -269,7 +266,7 @@ func checkMoment(s *subject) {
 		}()
 		select {
 		case <-updated:
-		case <-time.After(time.Second): // it may wait for the View, which sees nothing of it
+		case <-time.After(time.Second): // the database may block the Update until the View ends
 		}
 		s.holds("in a View that began before an Update", r, rows{"a": "1", "b": "1"})
 	})
@@ -279,8 +276,8 @@ func checkMoment(s *subject) {
 	s.view(func(r kv.Reader) { s.holds("in a View that began after the Update", r, rows{"a": "2", "c": "2"}) })
 }
 
-// checkConcurrent keeps two keys equal while several goroutines look at them: what
-// a View sees is one moment, and not older than the last Update before it.
+// checkConcurrent updates two keys to the same value while several goroutines read them. Each View must see a
+// consistent snapshot that includes the last completed Update.
 func checkConcurrent(s *subject) {
 	s.update(rows{"a": "000", "z": "000"})
 	var last atomic.Int64
@@ -309,8 +306,7 @@ func checkConcurrent(s *subject) {
 	}
 }
 
-// checkMany puts and deletes enough for a tree of several levels, in one Update
-// and over many.
+// checkMany puts and deletes enough keys for a multilevel tree, using both large Updates and many small ones.
 func checkMany(s *subject) {
 	const n = 20_000
 	put, gone := rows{}, []string{}
