@@ -17,7 +17,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// checkPlugin checks what all plugins have in common.
+// checkPlugin checks the behavior common to all plugins.
 func checkPlugin(s *station) {
 	tr := s.configured()
 	plugintest.Check(s.Context(), s, plugin.Transport, func() plugin.Plugin { return s.h.New() }, s.config(), tr, func() {})
@@ -26,16 +26,16 @@ func checkPlugin(s *station) {
 	}
 }
 
-// message is a request or an answer as the suite compares it.
+// message holds the parts of a request or response that the suite compares.
 type message struct {
-	method string // of a request
-	url    string // of a request: path and query, escaped
-	status int    // of an answer
+	method string // requests only
+	url    string // requests only: the escaped path and query
+	status int    // responses only
 	header http.Header
 	body   []byte
 }
 
-// ask sends a request and reads the whole answer. An error says that none came, or not all of it.
+// ask sends a request and reads the whole response. It returns an error if the response is missing or incomplete.
 func (s *station) ask(ctx context.Context, c http.RoundTripper, m message) (message, error) {
 	url := cmp.Or(s.h.Scheme, "http") + "://localhost" + m.url
 	r, err := http.NewRequestWithContext(ctx, m.method, url, bytes.NewReader(m.body))
@@ -49,24 +49,24 @@ func (s *station) ask(ctx context.Context, c http.RoundTripper, m message) (mess
 	if err != nil {
 		return message{}, err
 	}
-	defer res.Body.Close() //nolint:errcheck // it was read, or failed
+	defer res.Body.Close() //nolint:errcheck // ReadAll reports any error
 	body, err := io.ReadAll(res.Body)
 	return message{status: res.StatusCode, header: res.Header, body: body}, err
 }
 
-// try is ask that does not wait for longer than limit.
+// try is like ask with a timeout.
 func (s *station) try(c http.RoundTripper, m message, limit time.Duration) (message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	return s.ask(ctx, c, m)
 }
 
-// get asks for a path, for at most patience.
+// get sends a GET request for path, with patience as the timeout.
 func (s *station) get(c http.RoundTripper, path string) (message, error) {
 	return s.try(c, message{method: "GET", url: path}, patience)
 }
 
-// compare says what of want is not in got. Headers may have been added on the way.
+// compare reports differences between got and want. It allows additional headers in got.
 func (s *station) compare(what string, got, want message) {
 	s.Helper()
 	if got.method != want.method || got.url != want.url || got.status != want.status {
@@ -78,11 +78,12 @@ func (s *station) compare(what string, got, want message) {
 		}
 	}
 	if !bytes.Equal(got.body, want.body) {
-		s.Errorf("%s arrived with a body of %d bytes that begins with %.40q, want %d bytes that begin with %.40q", what, len(got.body), got.body, len(want.body), want.body)
+		s.Errorf("%s arrived with a body of %d bytes that begins with %.40q, want %d bytes that begin with %.40q",
+			what, len(got.body), got.body, len(want.body), want.body)
 	}
 }
 
-// allBytes has every byte.
+// allBytes contains every byte value.
 var allBytes = func() (b []byte) {
 	for i := range 256 {
 		b = append(b, byte(i))
@@ -90,7 +91,7 @@ var allBytes = func() (b []byte) {
 	return b
 }()
 
-// checkRequests: method, path, query, host, headers and body reach the station as they were sent.
+// checkRequests checks that the method, path, query, host, headers and body reach the station unchanged.
 func checkRequests(s *station) {
 	arrived, host := make(chan message, 10), make(chan string, 10)
 	s.serve(func(_ http.ResponseWriter, r *http.Request) {
@@ -125,7 +126,7 @@ func checkRequests(s *station) {
 	}
 }
 
-// checkAnswers: status, headers and body reach the client as the station gave them.
+// checkAnswers checks that the status, headers and body reach the client unchanged.
 func checkAnswers(s *station) {
 	var next atomic.Pointer[message]
 	s.serve(func(w http.ResponseWriter, _ *http.Request) {
@@ -139,7 +140,7 @@ func checkAnswers(s *station) {
 	c := s.client()
 	for _, status := range []int{200, 201, 204, 304, 400, 404, 429, 500, 503} {
 		answer := message{status: status, header: http.Header{"Set-Cookie": {"a=1", "b=2"}, "X-Text": {"ä \"=;"}}}
-		if status != 204 && status != 304 { // they have no body
+		if status != 204 && status != 304 { // these responses have no body
 			answer.body = allBytes
 			answer.header["Content-Type"] = []string{"text/x-mine"}
 		}
@@ -153,7 +154,7 @@ func checkAnswers(s *station) {
 	}
 }
 
-// echo answers with the request's body.
+// echo responds with the request body.
 func echo(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
@@ -166,8 +167,8 @@ func echo(w http.ResponseWriter, r *http.Request) {
 
 func (s *station) maxBody() int { return cmp.Or(s.h.MaxBody, 8<<20) }
 
-// checkBodies: bodies and answers of each size arrive whole, and what is larger than the protocol
-// allows is refused, not cut.
+// checkBodies checks that request and response bodies of various sizes arrive intact, and that a body above the
+// protocol's limit is rejected rather than truncated.
 func checkBodies(s *station) {
 	s.serve(echo)
 	c := s.client()
@@ -188,14 +189,14 @@ func checkBodies(s *station) {
 	}
 }
 
-// checkManyClients: 64 clients that ask at once get each their own answer.
+// checkManyClients checks that 64 concurrent clients each receive their own response.
 func checkManyClients(s *station) {
 	const clients = 64
 	var asked sync.WaitGroup
 	asked.Add(clients)
 	s.serve(func(w http.ResponseWriter, r *http.Request) {
 		asked.Done()
-		asked.Wait() // nobody is answered before all have asked
+		asked.Wait() // respond only after all requests have arrived
 		w.Header().Set("X-Path", r.URL.Path)
 		_, _ = io.WriteString(w, strings.Repeat(r.URL.Path+"\n", 1000))
 	})
@@ -205,15 +206,15 @@ func checkManyClients(s *station) {
 		answered.Go(func() {
 			got, err := s.get(c, path)
 			if want := strings.Repeat(path+"\n", 1000); err != nil || string(got.body) != want {
-				s.Errorf("%s got %d bytes that begin with %.20q, want %d bytes that begin with %.20q (error: %v)", path, len(got.body), got.body, len(want), want, err)
+				s.Errorf("%s got %d bytes that begin with %.20q, want %d bytes that begin with %.20q (error: %v)",
+					path, len(got.body), got.body, len(want), want, err)
 			}
 		})
 	}
 	answered.Wait()
 }
 
-// checkBrokenAnswers: an answer that the station breaks off never looks whole, and the next client
-// gets its own.
+// checkBrokenAnswers checks that an aborted response never looks complete and does not affect the next client.
 func checkBrokenAnswers(s *station) {
 	s.serve(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
@@ -221,7 +222,7 @@ func checkBrokenAnswers(s *station) {
 			return
 		case "/objects/part":
 			_, _ = io.WriteString(w, "part")
-			_ = http.NewResponseController(w).Flush() // a transport may collect answers instead
+			_ = http.NewResponseController(w).Flush() // a transport may buffer responses instead
 		}
 		panic(http.ErrAbortHandler)
 	})

@@ -16,7 +16,7 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// within waits for an event.
+// within waits up to d for event. On timeout, it fails the test with the message otherwise.
 func (s *station) within(d time.Duration, event <-chan struct{}, otherwise string) {
 	s.Helper()
 	select {
@@ -26,11 +26,11 @@ func (s *station) within(d time.Duration, event <-chan struct{}, otherwise strin
 	}
 }
 
-// earlyEnd is how long a request stays in flight after the end: a transport that does not wait
-// for its answer breaks it off, or returns, within that time.
+// earlyEnd is how long a request stays in flight after shutdown starts. A transport that does not drain is expected to
+// abort the request, or to return, within this time.
 const earlyEnd = 100 * time.Millisecond
 
-// checkEnd: once its context ends, a transport takes no new request and lets those in flight finish.
+// checkEnd checks that, once its context is done, a transport rejects new requests and lets those in flight finish.
 func checkEnd(s *station) {
 	begun, held := make(chan struct{}), make(chan struct{})
 	release := sync.OnceFunc(func() { close(held) })
@@ -69,7 +69,7 @@ func checkEnd(s *station) {
 	}
 }
 
-// refused waits until a client gets no answers any more.
+// refused waits until the client's requests fail.
 func (s *station) refused(c http.RoundTripper) {
 	s.Helper()
 	for end := time.Now().Add(transport.DrainTime / 2); time.Now().Before(end); time.Sleep(10 * time.Millisecond) {
@@ -80,7 +80,7 @@ func (s *station) refused(c http.RoundTripper) {
 	s.Fatalf("after the end, new requests are still answered")
 }
 
-// checkEndInTime: Serve returns in time, whatever requests in flight do.
+// checkEndInTime checks that Serve returns in time even if a request never finishes.
 func checkEndInTime(s *station) {
 	begun, held := make(chan struct{}), make(chan struct{})
 	defer close(held)
@@ -88,7 +88,7 @@ func checkEndInTime(s *station) {
 		close(begun)
 		select {
 		case <-held:
-		case <-r.Context().Done(): // then the station gives up
+		case <-r.Context().Done(): // the station also gives up at this point
 		}
 	})
 	c := s.client()
@@ -97,7 +97,7 @@ func checkEndInTime(s *station) {
 	go func() { _, _ = s.ask(ctx, c, message{method: "GET", url: "/objects/a"}) }()
 	s.within(patience, begun, "a request did not reach the station")
 	s.stop()
-	limit := transport.DrainTime + time.Second // the kernel waits no longer
+	limit := transport.DrainTime + time.Second // the kernel's own timeout
 	if s.ln == nil {
 		limit += patience // on the real clock, the machine may be busy
 	}
@@ -107,7 +107,7 @@ func checkEndInTime(s *station) {
 	}
 }
 
-// checkClientGone: a request's context ends when its client goes away.
+// checkClientGone checks that a request's context is canceled when its client disconnects.
 func checkClientGone(s *station) {
 	begun, ended := make(chan struct{}), make(chan struct{})
 	s.serve(func(_ http.ResponseWriter, r *http.Request) {
@@ -127,8 +127,8 @@ func checkClientGone(s *station) {
 	s.within(patience, ended, "the context of a request goes on after its client has gone")
 }
 
-// checkStalledClients: clients that stop in the middle of a request or of an answer delay nobody,
-// and are gone after an hour.
+// checkStalledClients checks that clients that stall during a request or response do not delay other clients, and are
+// disconnected within an hour.
 func checkStalledClients(s *station) {
 	large := make([]byte, min(1<<20, s.maxBody()))
 	var running atomic.Int64
@@ -159,11 +159,11 @@ func checkStalledClients(s *station) {
 			s.Fatalf("the transport takes no client: %v", err)
 		}
 		st.left = ctx.Done()
-		context.AfterFunc(ctx, func() { _ = st.Conn.Close() }) // always nil
+		context.AfterFunc(ctx, func() { _ = st.Conn.Close() }) // always returns nil
 		c := s.clientOn(func(context.Context, string, string) (net.Conn, error) { return st, nil })
 		go func() { _, _ = s.ask(ctx, c, message{method: "POST", url: "/objects/a", body: large}) }()
 	}
-	time.Sleep(time.Second) // of the bubble's clock: all have stalled
+	time.Sleep(time.Second) // on the synctest clock; all clients have stalled by then
 	began := time.Now()
 	if _, err := s.get(s.client(), "/objects/a"); err != nil || time.Since(began) > time.Second {
 		s.Errorf("beside %d stalled clients, another one waited %v for its answer (error: %v)", len(stalls), time.Since(began), err)
@@ -173,7 +173,7 @@ func checkStalledClients(s *station) {
 		s.Errorf("%d requests of stalled clients are still in flight after an hour", n)
 	}
 	for _, st := range stalls[:5] {
-		_ = st.SetReadDeadline(time.Now().Add(time.Second)) // always nil
+		_ = st.SetReadDeadline(time.Now().Add(time.Second)) // always returns nil
 		_, err := io.Copy(io.Discard, st.Conn)              // until the transport has closed it
 		if errors.Is(err, os.ErrDeadlineExceeded) {
 			s.Errorf("a client that %s is still connected after an hour", st.how)
@@ -181,12 +181,12 @@ func checkStalledClients(s *station) {
 	}
 }
 
-// stalling is the connection of a client that stops after some bytes, without a word. The client
-// does not close it before it leaves, so that the suite sees whether the transport does.
+// stalling is a client connection that silently stops after a number of bytes. Close does nothing, so that the suite
+// can see whether the transport closes the connection.
 type stalling struct {
 	net.Conn
 	how           string
-	reads, writes int             // bytes that it still takes
+	reads, writes int             // the bytes remaining before it stalls
 	left          <-chan struct{} // closed when the client leaves
 }
 
@@ -212,7 +212,7 @@ func (c *stalling) Write(b []byte) (int, error) {
 	return n, err
 }
 
-// checkFailedListener: a transport that can take no clients says so.
+// checkFailedListener checks that Serve returns an error if its listener fails.
 func checkFailedListener(s *station) {
 	_ = s.ln.Close()
 	s.serve(echo)
@@ -222,9 +222,9 @@ func checkFailedListener(s *station) {
 	}
 }
 
-// checkSocketFile: the file of a unix socket, which belongs to the kernel, is still there after the end.
+// checkSocketFile checks that the transport does not remove the Unix socket file, which belongs to the kernel.
 func checkSocketFile(s *station) {
-	dir, err := os.MkdirTemp("", "transport") // t.TempDir may be too long for a socket
+	dir, err := os.MkdirTemp("", "transport") // t.TempDir may be too long for a socket path
 	if err != nil {
 		s.Fatal(err)
 	}
@@ -234,7 +234,7 @@ func checkSocketFile(s *station) {
 	if err != nil {
 		s.Fatal(err)
 	}
-	ln.SetUnlinkOnClose(false) // so does the sdk
+	ln.SetUnlinkOnClose(false) // as the SDK does
 	s.serveOn(ln, echo)
 	c := s.clientOn(func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return (&net.Dialer{}).DialContext(ctx, "unix", name)

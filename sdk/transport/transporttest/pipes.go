@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// pipes is a listener whose connections are pipes in memory, as synctest needs them. Those of
-// bufconn have deadlines that may come after they were taken back.
+// pipes is a listener with in-memory connections, which synctest requires. bufconn is unsuitable because its deadlines
+// can fire after they have been cleared.
 type pipes struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -36,7 +36,7 @@ func (*pipes) Addr() net.Addr { return &net.UnixAddr{Name: "pipe", Net: "unix"} 
 
 func (p *pipes) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	client, server := net.Pipe()
-	_ = client.SetDeadline(time.Now().Add(time.Hour)) // a client that waits for ever would end the test with stacks alone; a pipe takes every deadline
+	_ = client.SetDeadline(time.Now().Add(time.Hour)) // fail with an error rather than a deadlock dump; cannot fail on a new pipe
 	select {
 	case p.conns <- server:
 		return client, nil

@@ -1,6 +1,5 @@
-// Package transporttest checks whether a transport keeps the contract of package
-// transport: whether requests and answers arrive whole and at the right client, what
-// slow clients can do, and how it ends.
+// Package transporttest provides the conformance suite for transport plugins. It checks that requests and responses
+// arrive intact and at the right client, that slow clients do no harm, and that the transport shuts down cleanly.
 //
 //	func TestContract(t *testing.T) {
 //		transporttest.Run(t, transporttest.Harness{
@@ -22,28 +21,28 @@ import (
 	"github.com/dbbasic/station/sdk/transport"
 )
 
-// Harness is how the suite gets at a transport, and what its protocol can carry.
+// Harness describes the transport under test and the limits of its protocol.
 type Harness struct {
-	// New gives a transport that waits for Configure.
+	// New returns an unconfigured transport.
 	New func() transport.Transport
 
-	// Options are the settings that the transport is configured with.
+	// Options holds the options passed to Configure.
 	Options map[string]string
 
-	// Client gives a new client that speaks the transport's protocol. It connects with
-	// dial, which is nil if there is no listener. When the context of a request ends, the
-	// client closes its connection: context.AfterFunc(r.Context(), func() { conn.Close() }).
+	// Client returns a new client for the transport's protocol. The client connects with dial, which is nil if there is
+	// no listener. It must close its connection when a request's context is done: context.AfterFunc(r.Context(), func()
+	// { conn.Close() }).
 	Client func(dial Dial) http.RoundTripper
 
-	// NoListener says that the transport works without `listen`: its clients reach it in
-	// another way, such as a broker. The checks of connections are left out.
+	// NoListener indicates that the transport needs no `listen` setting because clients reach it another way, such as
+	// through a broker. The suite then skips the connection checks.
 	NoListener bool
 
-	// Scheme is that of the requests' URLs. Empty means "http".
+	// Scheme is the URL scheme of the requests. Empty means "http".
 	Scheme string
 
-	// MaxBody is the largest body of a request or an answer that the protocol carries, in
-	// bytes. Zero means 8 MiB, which a station takes if nothing else is configured.
+	// MaxBody is the protocol's size limit for a request or response body, in bytes. Zero means 8 MiB, the default
+	// limit of a station.
 	MaxBody int
 }
 
@@ -51,12 +50,11 @@ type Harness struct {
 // it can be the DialContext of an http.Transport.
 type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Run checks a transport against the contract.
+// Run runs the suite against the transport that h describes.
 //
-// A transport with a listener runs in a bubble of testing/synctest, where an hour passes at
-// once, and its connections are pipes in memory. If it leaves goroutines behind, synctest
-// ends the test with their stacks. If it holds a lock while it waits for a client, the
-// bubble's clock stands still: run the test with -timeout to see where.
+// A transport with a listener runs in a testing/synctest bubble, with a fake clock and in-memory connections. If it
+// leaks goroutines, synctest fails the test and prints their stacks. If it holds a lock while waiting for a client, the
+// fake clock stops advancing; run the test with -timeout to see where it is blocked.
 func Run(t *testing.T, h Harness) {
 	for _, l := range laws {
 		if h.NoListener && l.where != everywhere {
@@ -66,23 +64,23 @@ func Run(t *testing.T, h Harness) {
 	}
 }
 
-// place is where a law is checked.
+// place is the environment in which a check runs.
 type place int
 
 const (
 	everywhere place = iota
-	onListener       // only with a listener, in a bubble
-	onSocket         // only with a listener, on a real socket and the real clock
+	onListener       // needs a listener; runs in a synctest bubble
+	onSocket         // needs a listener; uses a real socket and the real clock
 )
 
-// law is one part of the contract.
+// law is one requirement of the transport contract.
 type law struct {
 	name  string
 	check func(s *station)
 	where place
 }
 
-// at runs a check in the place of the law.
+// at runs check in the environment that l requires.
 func (l law) at(t *testing.T, h Harness, check func(*station)) {
 	if h.NoListener || l.where == onSocket {
 		(&station{TB: t, h: h}).run(check)
@@ -106,7 +104,7 @@ var laws = []law{
 	{"SocketFile", checkSocketFile, onSocket},
 }
 
-// patience is how long the suite waits for what should come at once.
+// patience is the timeout for events that should happen immediately.
 const patience = 30 * time.Second
 
 // station runs transports and clients for one check.
@@ -129,7 +127,7 @@ func (s *station) config() plugin.Config {
 	return plugin.Config{Station: "here", Boot: 1, Options: s.h.Options}
 }
 
-// configured gives a transport that is ready to serve.
+// configured returns a transport that is ready to serve.
 func (s *station) configured() transport.Transport {
 	s.Helper()
 	tr := s.h.New()
@@ -139,14 +137,14 @@ func (s *station) configured() transport.Transport {
 	return tr
 }
 
-// serve lets a new transport serve what h answers.
+// serve starts a new transport with h as its handler.
 func (s *station) serve(h http.HandlerFunc) {
 	s.Helper()
 	if s.ln != nil {
 		s.serveOn(s.ln, h)
 		return
 	}
-	const ready = "/objects/ready" // without a listener, what is sent too early may be lost
+	const ready = "/objects/ready" // without a listener, early requests may be lost
 	s.serveOn(nil, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != ready {
 			h(w, r)
@@ -172,11 +170,11 @@ func (s *station) serveOn(ln net.Listener, h http.HandlerFunc) {
 	go func() {
 		defer close(s.served)
 		s.result = tr.Serve(ctx, ln, h)
-		_ = tr.Close(context.WithoutCancel(ctx)) // checkPlugin speaks of its error
+		_ = tr.Close(context.WithoutCancel(ctx)) // checkPlugin reports this error
 	}()
 }
 
-// client gives a new client.
+// client returns a new client.
 func (s *station) client() http.RoundTripper {
 	if s.ln == nil {
 		return s.clientOn(nil)
@@ -190,7 +188,7 @@ func (s *station) clientOn(dial Dial) http.RoundTripper {
 	return c
 }
 
-// close ends all that a check began.
+// close stops the clients and the transport that a check started.
 func (s *station) close() {
 	for _, c := range s.clients {
 		(&http.Client{Transport: c}).CloseIdleConnections()
@@ -199,11 +197,11 @@ func (s *station) close() {
 		s.stop()
 		select {
 		case <-s.served:
-		case <-time.After(transport.DrainTime + patience): // checkEndInTime speaks of it
+		case <-time.After(transport.DrainTime + patience): // checkEndInTime reports this
 		}
 	}
 	if s.ln != nil {
 		_ = s.ln.Close()
-		time.Sleep(time.Hour) // of the bubble's clock: what still ends by itself does
+		time.Sleep(time.Hour) // on the synctest clock; lets the remaining timeouts expire
 	}
 }
