@@ -16,20 +16,21 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// checkPlugin checks what all plugins have in common.
+// checkPlugin checks the behavior common to all plugins.
 func checkPlugin(s *subject) {
 	if h := s.Health(s.Context()); !h.OK {
 		s.Errorf("Health = %+v, want OK", h)
 	}
 	c := s.config
 	c.DataDir = s.TempDir()
-	plugintest.Check(s.Context(), s, plugin.Cluster, func() plugin.Plugin { return s.fresh() }, c, s.Cluster, func() { s.change(put("metrics", "metrics", "1")) })
+	plugintest.Check(s.Context(), s, plugin.Cluster, func() plugin.Plugin { return s.fresh() }, c, s.Cluster,
+		func() { s.change(put("metrics", "metrics", "1")) })
 }
 
-// steps are changes in their order, and whether they are applied.
+// steps is a sequence of changes with their expected outcomes.
 var steps = []struct {
 	what    string
-	as      string // keys that must be as they are
+	as      string // keys that must be at their current revision
 	never   string // keys that must never have been put
 	put     map[string]string
 	applied bool
@@ -42,8 +43,7 @@ var steps = []struct {
 	{"a key that was deleted is put", "b", "", map[string]string{"b": "5"}, true},
 }
 
-// checkChanges: a change puts all of its values or none. Who asks again gets the first outcome, and
-// nothing changes again.
+// checkChanges checks that a change is atomic, and that a retry returns the original outcome and has no further effect.
 func checkChanges(s *subject) {
 	want := map[string]cluster.Item{"a": {}, "b": {}, "c": {}}
 	compare := func(what string, revision uint64) {
@@ -51,7 +51,8 @@ func checkChanges(s *subject) {
 		all := s.items(revision)
 		for key, item := range want {
 			if got := all[key]; got.Revision != item.Revision || string(got.Value) != string(item.Value) {
-				s.Errorf("%s: the key %s is %s of revision %d, want %s of revision %d", what, key, got.Value, got.Revision, item.Value, item.Revision)
+				s.Errorf("%s: the key %s is %s of revision %d, want %s of revision %d",
+					what, key, got.Value, got.Revision, item.Value, item.Revision)
 			}
 		}
 	}
@@ -101,7 +102,8 @@ func checkInvalid(s *subject) {
 	s.change(put(strings.Repeat("x", 64), "i", "1"))
 }
 
-// checkWatch: it gives what has changed since, waits for what has not, and ends with its context.
+// checkWatch checks that Watch returns the changes after a revision, blocks while there are none, and returns when its
+// context is done.
 func checkWatch(s *subject) {
 	s.change(put("watch-1", "w1", "1"))
 	after := s.change(put("watch-2", "w2", "2")).Revision
@@ -123,7 +125,8 @@ func checkWatch(s *subject) {
 	heard.Wait()
 }
 
-// checkIncrements: clients that count in one key lose nothing, each sending all its changes twice at once.
+// checkIncrements checks that no update is lost when several clients increment one key, each sending every change twice
+// concurrently.
 func checkIncrements(s *subject) {
 	const clients, each = 8, 10
 	var all sync.WaitGroup
@@ -143,12 +146,12 @@ func checkIncrements(s *subject) {
 func (s *subject) increment(id string) {
 	for try, known := 0, uint64(0); ; try++ {
 		item := s.items(known)["n"]
-		n, _ := strconv.Atoi(string(item.Value)) // none at first
+		n, _ := strconv.Atoi(string(item.Value)) // 0 while the key is missing
 		c := put(fmt.Sprintf("%s-%d", id, try), "n", strconv.Itoa(n+1))
 		c.If = map[string]uint64{"n": item.Revision}
 		twin := make(chan cluster.Changed, 1)
 		go func() {
-			out, _ := s.try(c) // of an error the other one tells
+			out, _ := s.try(c) // an error shows up as a mismatch below
 			twin <- out
 		}()
 		out, err := s.try(c)
@@ -163,7 +166,7 @@ func (s *subject) increment(id string) {
 	}
 }
 
-// checkReopen: what was decided outlives the plugin, also the outcomes.
+// checkReopen checks that values and the outcomes of changes survive a plugin restart.
 func checkReopen(s *subject) {
 	c := put("reopen-1", "o", "1")
 	c.If = map[string]uint64{"o": 0}

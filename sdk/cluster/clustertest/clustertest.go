@@ -1,10 +1,10 @@
-// Package clustertest checks whether a cluster plugin keeps the contract of package cluster:
+// Package clustertest provides the conformance suite for cluster plugins:
 //
 //	func TestContract(t *testing.T) {
 //		clustertest.Test(t, func(t *testing.T) cluster.Cluster { return newPlugin() })
 //	}
 //
-// It also has Memory and Network, for tests with several stations in one process.
+// It also provides Memory and Network for tests that run several stations in one process.
 package clustertest
 
 import (
@@ -18,8 +18,8 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Test checks a plugin with one station. Fresh gives one that waits for Configure. What happens
-// between several stations is for the plugin's own tests.
+// Test runs the suite against a single station. fresh must return an unconfigured plugin. The plugin's own tests must
+// cover clusters of several stations.
 func Test(t *testing.T, fresh func(t *testing.T) cluster.Cluster) {
 	s := newSubject(t, func() cluster.Cluster { return fresh(t) })
 	for _, l := range laws {
@@ -33,7 +33,7 @@ func Test(t *testing.T, fresh func(t *testing.T) cluster.Cluster) {
 	}
 }
 
-// laws are the parts of the contract. Each one uses keys of its own.
+// laws lists the requirements of the cluster contract. Each check uses its own keys.
 var laws = []struct {
 	name  string
 	check func(*subject)
@@ -46,7 +46,7 @@ var laws = []struct {
 	{"Reopen", checkReopen},
 }
 
-// patience is how long the suite waits for what must happen, on a machine that is busy.
+// patience is the timeout for expected events. It is generous, for busy machines.
 const patience = time.Minute
 
 // subject is the plugin under test.
@@ -63,7 +63,7 @@ func newSubject(t testing.TB, fresh func() cluster.Cluster) *subject {
 	return s
 }
 
-// open configures a new plugin on the same folder, and lets it vote alone.
+// open configures a new plugin in the same folder. If the plugin implements cluster.Voters, it becomes the only voter.
 func (s *subject) open(found bool) {
 	s.Helper()
 	s.Cluster = s.fresh()
@@ -84,7 +84,7 @@ func (s *subject) open(found bool) {
 	}
 }
 
-// try makes a change, and asks again while nobody can decide.
+// try submits a change and retries while the store is unavailable, for up to patience.
 func (s *subject) try(c cluster.Change) (cluster.Changed, error) {
 	for end := time.Now().Add(patience); ; time.Sleep(10 * time.Millisecond) {
 		out, err := s.Change(s.Context(), c)
@@ -94,7 +94,7 @@ func (s *subject) try(c cluster.Change) (cluster.Changed, error) {
 	}
 }
 
-// change is try for what must be decided.
+// change is like try but fails the test on an error.
 func (s *subject) change(c cluster.Change) cluster.Changed {
 	s.Helper()
 	out, err := s.try(c)
@@ -104,7 +104,7 @@ func (s *subject) change(c cluster.Change) cluster.Changed {
 	return out
 }
 
-// items gives all keys as they are since the store has a revision, or later.
+// items returns all items once the store has reached at least the given revision.
 func (s *subject) items(revision uint64) map[string]cluster.Item {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), patience)

@@ -8,7 +8,7 @@ import (
 	"github.com/dbbasic/station/sdk/errs"
 )
 
-// Memory is a store in memory for the stations of one process.
+// Memory is an in-memory cluster store shared by the stations in one process.
 type Memory struct {
 	state *cluster.State
 
@@ -16,29 +16,28 @@ type Memory struct {
 	noLeader bool
 }
 
-// NewMemory gives an empty store that has a leader.
+// NewMemory returns an empty store that has a leader.
 func NewMemory() *Memory { return &Memory{state: cluster.NewState()} }
 
-// SetLeader says whether there is a leader. Without one Change gives errs.Unavailable.
+// SetLeader sets whether the store has a leader. Without one, Change returns errs.Unavailable.
 func (m *Memory) SetLeader(there bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.noLeader = !there
 }
 
-// Station gives the store as one more station sees it.
+// Station returns a view of the store for a new station.
 func (m *Memory) Station() *Station { return &Station{memory: m} }
 
-// Station is one station's access to a Memory.
+// Station is one station's view of a Memory.
 type Station struct {
 	memory *Memory
-	away   chan struct{} // nil while the station reaches the others; Connect closes it
+	away   chan struct{} // nil while connected; closed by Connect
 }
 
 var _ cluster.Store = (*Station)(nil)
 
-// Disconnect parts the station from the others: it changes nothing and hears no news until
-// it connects again.
+// Disconnect partitions the station from the others. Until Connect is called, Change fails and Watch blocks.
 func (s *Station) Disconnect() {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
@@ -47,7 +46,7 @@ func (s *Station) Disconnect() {
 	}
 }
 
-// Connect ends what Disconnect began.
+// Connect undoes Disconnect.
 func (s *Station) Connect() {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()

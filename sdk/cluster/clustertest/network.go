@@ -12,11 +12,11 @@ import (
 	"github.com/dbbasic/station/sdk/cluster"
 )
 
-// Network connects cluster plugins of one process that vote, without sockets.
+// Network is an in-memory network that connects the voting cluster plugins in one process.
 type Network struct {
 	mu    sync.Mutex
 	ports map[string]*port
-	away  map[string]bool // stations that reach nobody
+	away  map[string]bool // the disconnected stations
 	conns []conn
 }
 
@@ -26,12 +26,12 @@ type conn struct {
 	from, to string
 }
 
-// NewNetwork gives a network without stations.
+// NewNetwork returns an empty network.
 func NewNetwork() *Network {
 	return &Network{ports: map[string]*port{}, away: map[string]bool{}}
 }
 
-// Join gives a station's access. One that was closed may join again.
+// Join adds a station and returns its endpoint. A station may join again after closing its endpoint.
 func (n *Network) Join(id string) cluster.Network {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -39,7 +39,7 @@ func (n *Network) Join(id string) cluster.Network {
 	return n.ports[id]
 }
 
-// Disconnect parts a station from all others, until Connect.
+// Disconnect partitions a station from all others until Connect is called.
 func (n *Network) Disconnect(id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -48,19 +48,19 @@ func (n *Network) Disconnect(id string) {
 		if c.from != id && c.to != id {
 			return false
 		}
-		_ = c.Close() // always nil, and the other end sees it
+		_ = c.Close() // always returns nil; the other end sees the close
 		return true
 	})
 }
 
-// Connect ends what Disconnect began.
+// Connect undoes Disconnect.
 func (n *Network) Connect(id string) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	delete(n.away, id)
 }
 
-// way gives the port of another station, if there is a way to it.
+// way returns the port of station to, or an error if it is unreachable. The caller must hold mu.
 func (n *Network) way(from, to string) (*port, error) {
 	if theirs := n.ports[to]; theirs != nil && !n.away[from] && !n.away[to] {
 		return theirs, nil
@@ -90,8 +90,8 @@ func (p *port) Dial(ctx context.Context, to string) (net.Conn, error) {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if _, err := n.way(p.id, to); err != nil { // one of the two was disconnected meanwhile
-		_ = c.Close() // always nil
+	if _, err := n.way(p.id, to); err != nil { // either station was disconnected during the dial
+		_ = c.Close() // always returns nil
 		return nil, err
 	}
 	n.conns = append(n.conns, conn{c, p.id, to})
