@@ -1,11 +1,12 @@
 // Package testenv holds the settings that all tests share: sizes, random seeds and timeouts.
 //
-// Build tags select the tests. A test without a tag needs only Go, works offline and makes the same random choices in every run.
+// Build tags select the tests. A test without a tag needs only Go, works offline and makes the same random choices in
+// every run.
 //
 //	slow      too expensive for the default run
 //	external  needs another program or the network, and fails without it
 //	browser   needs Chromium or npm, and fails without them
-//	soak      takes up to hours; also gives every test its large size and a fresh seed
+//	soak      takes up to hours; also runs every test at its large size with a fresh seed
 //
 // CI runs all tags except soak.
 package testenv
@@ -20,8 +21,8 @@ import (
 	"time"
 )
 
-// Patience is how long a test waits for something that must happen. It is long because the machine may be overloaded, and shorter
-// than the timeout of "go test" so that the test can report what it was waiting for.
+// Patience is how long a test waits for something that must happen. It is long because the machine may be overloaded,
+// and shorter than the timeout of "go test" so that the test can report what it was waiting for.
 const Patience = 5 * time.Minute
 
 const defaultSeed = 1
@@ -65,8 +66,8 @@ func (s *lockedSource) Uint64() uint64 {
 	return s.source.Uint64()
 }
 
-// Rapid sets how often rapid checks each property: small times with a fixed seed, or large times with a fresh seed under the soak tag.
-// Call it from an init function, so that -rapid.checks and -rapid.seed can override it.
+// Rapid sets how often rapid checks each property: small times with a fixed seed, or large times with a fresh seed
+// under the soak tag. Call it from an init function, so that -rapid.checks and -rapid.seed can override it.
 func Rapid(small, large int) {
 	setDefault("rapid.checks", Size(small, large))
 	setDefault("rapid.seed", Size(defaultSeed, 0)) // 0 makes rapid choose a seed, which it prints on failure
@@ -100,8 +101,8 @@ func Parallel(t *testing.T) {
 	}
 }
 
-// SkipIfRace skips an expensive test in which the race detector could find nothing, because the test is sequential or drives programs
-// that are built without the detector.
+// SkipIfRace skips an expensive test in which the race detector could find nothing, because the test is sequential or
+// drives programs that are built without the detector.
 func SkipIfRace(t testing.TB) {
 	t.Helper()
 	if Race {
