@@ -308,7 +308,7 @@ func randomSteps(random *rand.Rand, name id.Object) (steps []op) {
 }
 
 // Calls of two objects wait, call the other object and wait again. None waits until its time is over.
-func TestCallsThatStepAsideDoNotWaitForEachOther(t *testing.T) {
+func TestDetachedCallsDoNotWaitForEachOther(t *testing.T) {
 	s := newStation(t, generousLimits(), nil)
 	for name, other := range map[id.Object]string{"x": "y", "y": "x"} {
 		s.put(t, name, `

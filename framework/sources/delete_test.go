@@ -21,8 +21,8 @@ func (b *bench) kill(object id.Object) error {
 	return b.Delete(b.t.Context(), object, "")
 }
 
-// wantLife checks the texts of an object's present life, whose numbers begin at first or later.
-func (b *bench) wantLife(object id.Object, first uint64, want ...string) {
+// wantIncarnation checks the texts of an object's present life, whose numbers begin at first or later.
+func (b *bench) wantIncarnation(object id.Object, first uint64, want ...string) {
 	b.t.Helper()
 	list, err := b.Store.Versions(b.t.Context(), storage.VersionsQuery{Object: object, Limit: storage.MaxPage})
 	b.must(err)
@@ -65,11 +65,11 @@ func TestDelete(t *testing.T) {
 	b.gone("a")
 	b.save("a.lua", returns("three"))
 	b.expect("a", "three")
-	b.wantLife("a", 3, returns("three"))
+	b.wantIncarnation("a", 3, returns("three"))
 	b.must(b.kill("a"))
 	b.must(b.put("a", returns("two")))
 	b.expect("a", "two")
-	b.wantLife("a", 4, returns("two"))
+	b.wantIncarnation("a", 4, returns("two"))
 	if got := b.file("a.lua"); got != returns("two") {
 		t.Errorf("the file holds %q", got)
 	}
@@ -95,7 +95,7 @@ func TestDelete(t *testing.T) {
 	}
 	b.save("b.lua", returns("again"))
 	b.expect("b", "again")
-	b.wantLife("b", 2, returns("again"))
+	b.wantIncarnation("b", 2, returns("again"))
 	if err := b.Delete(t.Context(), "b", storage.Hash([]byte(returns("b")))); !errs.Is(err, errs.Precondition) {
 		t.Errorf("deleting another version: %v", err)
 	}
@@ -121,7 +121,7 @@ func TestDeleteWithTrouble(t *testing.T) {
 	b.until("it waits", func() bool { return strings.Contains(b.log.String(), "c_d.lua and c/d.lua would both be the object") })
 	b.must(b.kill("c_d"))
 	b.expect("c_d", "second")
-	b.wantLife("c_d", 2, returns("second"))
+	b.wantIncarnation("c_d", 2, returns("second"))
 
 	b.must(os.Symlink("d.lua", b.path("c/link.lua")))
 	b.expect("c_link", "second")
@@ -191,7 +191,7 @@ func TestKilledWhileDeleting(t *testing.T) {
 	b.save("saved.lua", returns("new"))
 	b.start()
 	b.expect("saved", "new")
-	b.wantLife("saved", 2, returns("new"))
+	b.wantIncarnation("saved", 2, returns("new"))
 
 	b.dieDeleting("b", false)
 	b.save("b.lua", returns("newer"))
@@ -212,7 +212,7 @@ func TestSavedWhileDeleting(t *testing.T) {
 	b.must(b.kill("a"))
 	b.expect("a", "two")
 	b.rest()
-	b.wantLife("a", 2, returns("two"))
+	b.wantIncarnation("a", 2, returns("two"))
 
 	var once sync.Once
 	b.before.Store(new(hook(func(batch []storage.Commit) error {
@@ -289,7 +289,7 @@ func TestDeletionThatIsNotStored(t *testing.T) {
 	b.gone("b")
 	b.after.Store(nil)
 	b.must(b.put("b", returns("again")))
-	b.wantLife("b", 2, returns("again"))
+	b.wantIncarnation("b", 2, returns("again"))
 }
 
 // TestRacingDeletions: puts, saves, deletions and calls at the same time. An object is

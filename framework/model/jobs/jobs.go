@@ -280,14 +280,14 @@ func (j Job) Argument() []byte {
 	return text
 }
 
-// mostKills is the number of consecutive kills during a job after which the job is assumed to be the cause.
-const mostKills = 5
+// maxKills is the number of consecutive kills during a job after which the job is assumed to be the cause.
+const maxKills = 5
 
 // Interrupted returns the job after the station was killed while running it. The job may not be the cause, so it runs
-// again. After mostKills kills in a row it fails permanently, or if it is a schedule, skips to a later time.
+// again. After maxKills kills in a row it fails permanently, or if it is a schedule, skips to a later time.
 func (j Job) Interrupted(now time.Time) Job {
 	switch j.Killed++; {
-	case j.Killed < mostKills:
+	case j.Killed < maxKills:
 	case j.Schedule != nil:
 		killed := j.Killed
 		j = j.Next(now.Add(Wait(killed)))

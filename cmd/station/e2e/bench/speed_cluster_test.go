@@ -12,8 +12,8 @@ import (
 
 // What a cluster may cost: how many times the processor time of the same call elsewhere.
 const (
-	mostForwarded  = 2.3 // a call that another station passes on, over one at its home
-	mostReplicated = 1.4 // a change that two stations copy, over one on a station alone
+	maxForwarded  = 2.3 // a call that another station passes on, over one at its home
+	maxReplicated = 1.4 // a change that two stations copy, over one on a station alone
 )
 
 // forwarded calls hello at its home and at the other of two stations. The processes of both count.
@@ -39,7 +39,7 @@ func (r *report) forwarded(t *testing.T) {
 	for i, what := range []string{"hello at its home", "hello at another station"} {
 		trials[i] = trial{what: what, on: &subject{on[i].url, pids, on[i].answered}, traffic: only("/objects/"+object, 64)}
 	}
-	r.dearer(t, "CPU of a hello that another station passes on, over one at its home", trials, mostForwarded)
+	r.dearer(t, "CPU of a hello that another station passes on, over one at its home", trials, maxForwarded)
 }
 
 // replicated counts on a station alone, and on one of three. The processes of the home count.
@@ -58,7 +58,7 @@ func (r *report) replicated(t *testing.T) {
 		what := []string{"counter on a station alone", "counter that two other stations copy"}[i]
 		trials[i] = trial{what: what, on: subjectOf(s), traffic: only("/objects/"+name, 64), counts: func() int { return s.CountOf("/objects/" + name) }}
 	}
-	r.dearer(t, "CPU of a counter replicated to two other stations, over one on a station alone", trials, mostReplicated)
+	r.dearer(t, "CPU of a counter replicated to two other stations, over one on a station alone", trials, maxReplicated)
 	c.AwaitEqual(t, name)
 	alone.Shutdown()
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestClusterJobsAreSteered: any station lists the jobs of all objects, and has their homes run them. An import waits on all.
-func TestClusterJobsAreSteered(t *testing.T) {
+// TestClusterJobsAreManaged: any station lists the jobs of all objects, and has their homes run them. An import waits on all.
+func TestClusterJobsAreManaged(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 2)
 	home, other := c.Members[0], c.Members[1]

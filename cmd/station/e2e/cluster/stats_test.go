@@ -14,8 +14,8 @@ import (
 	"github.com/dbbasic/station/cmd/station/e2e/stationtest"
 )
 
-// TestFiguresOfCluster: any station gives the figures of all, those of a moved object as one, and names whoever does not answer.
-func TestFiguresOfCluster(t *testing.T) {
+// TestStatsOfCluster: any station gives the figures of all, those of a moved object as one, and names whoever does not answer.
+func TestStatsOfCluster(t *testing.T) {
 	t.Parallel()
 	c := stationtest.NewCluster(t, 3)
 	first, second, third := c.Members[0], c.Members[1], c.Members[2]
