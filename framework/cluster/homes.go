@@ -167,7 +167,7 @@ func (k *balancer) trackSilence(now time.Time) {
 }
 
 // dead returns the stations whose objects must be taken over: those that were removed or have been silent for
-// deadAfter, and that no active peer reaches.
+// the takeover delay, and that no active peer reaches.
 func (k *balancer) dead() []id.Station {
 	reached := k.reachable()
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(k.homes)), func(name id.Station) bool {
@@ -175,7 +175,7 @@ func (k *balancer) dead() []id.Station {
 			return true
 		}
 		o := k.peer(name)
-		return o != nil && o.state().silent < deadAfter
+		return o != nil && o.state().silent < cmp.Or(k.opts.Settings.TakeoverDelay, defaultTakeoverDelay)
 	})
 }
 

@@ -56,7 +56,7 @@ func TestTakeOver(t *testing.T) {
 	died := time.Now()
 	c.stop()
 	a.until("the others have its objects", a.shares(6, 6, 0))
-	if took := time.Since(died); took < deadAfter-peerTimeout {
+	if took := time.Since(died); took < takeoverDelay-peerTimeout {
 		t.Errorf("its objects are taken over after %v", took)
 	}
 	c.start()

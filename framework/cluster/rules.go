@@ -12,8 +12,8 @@ import (
 // This file has the placement rules for objects, as pure functions. homes.go applies them.
 
 const (
-	// deadAfter is how long a station must be unreachable before its peers take over its objects.
-	deadAfter = 10 * time.Second
+	// defaultTakeoverDelay is the default of Settings.TakeoverDelay.
+	defaultTakeoverDelay = 10 * time.Second
 	// rebalanceDelay is how long an imbalance must last before a station sheds objects.
 	rebalanceDelay = 30 * time.Second
 	// overloadMargin is the load difference, in percentage points, at which a station counts as overloaded compared

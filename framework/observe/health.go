@@ -37,7 +37,7 @@ func (v *Views) Summary(ctx context.Context) health.Summary {
 
 // Watch starts to sample the CPU load and, if there are recipients, to send alerts. Call it once, before serving PeerHandlers.
 // stop ends both and waits for them.
-func (v *Views) Watch(ctx context.Context, recipients []string, sending outgoing.Settings) (stop func()) {
+func (v *Views) Watch(ctx context.Context, recipients []string, delay time.Duration, sending outgoing.Settings) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var tasks sync.WaitGroup
 	tasks.Go(func() { v.Machine.Watch(ctx) })
@@ -46,6 +46,7 @@ func (v *Views) Watch(ctx context.Context, recipients []string, sending outgoing
 			Station:   v.Station,
 			To:        recipients,
 			Outgoing:  sending,
+			Delay:     delay,
 			File:      filepath.Join(v.Data, "alerts"),
 			Summarize: v.summarize,
 			Log:       v.Log,

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net"
 	"path/filepath"
+	"time"
 
 	"github.com/dbbasic/station/framework/api"
 	"github.com/dbbasic/station/framework/cluster"
@@ -21,7 +22,7 @@ import (
 	"github.com/dbbasic/station/sdk/plugin"
 )
 
-// Config configures a station. All fields except Cluster, Settings, Alerts, Ready and Syncing are required.
+// Config configures a station. All fields except Cluster, Settings, Alerts, AlertDelay, Ready and Syncing are required.
 type Config struct {
 	Station    id.Station
 	Version    string // the binary's version
@@ -33,9 +34,10 @@ type Config struct {
 	Cluster       cluster.Settings // empty for a standalone station, or one that is already a member
 	ClusterPlugin config.Plugin    // runs only on members
 
-	Log      *slog.Logger
-	Settings luahost.Settings // for scripts
-	Alerts   []string         // email addresses and URLs to notify of critical problems
+	Log        *slog.Logger
+	Settings   luahost.Settings // for scripts
+	Alerts     []string         // email addresses and URLs to notify of critical problems
+	AlertDelay time.Duration    // see alert.Options.Delay
 
 	// Ready is called once the station serves requests. It receives the station's ID, which a cluster may have changed, and the
 	// address of each transport (nil if it does not listen).
@@ -132,7 +134,7 @@ func run(ctx context.Context, c Config, plugins *pluginhost.Host, sockets []*lis
 		return false, err
 	}
 	defer s.Close()
-	stopAlerts := s.Views.Watch(ctx, c.Alerts, s.outgoing.Settings)
+	stopAlerts := s.Views.Watch(ctx, c.Alerts, c.AlertDelay, s.outgoing.Settings)
 	defer stopAlerts()
 	handlerFor := api.New(ctx, c.Log, c.Station, s.Parts)
 	if me != nil {

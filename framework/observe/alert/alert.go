@@ -3,6 +3,7 @@
 package alert
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -19,7 +20,7 @@ import (
 )
 
 const (
-	// Every is the interval between health checks.
+	// Every is the interval between health checks. A Delay below a minute shortens it, and takeover too.
 	Every = 10 * time.Second
 	// takeover is how long a station waits before it sends alerts, after starting or after taking over from another
 	// station. In that time it learns which alerts the others have sent.
@@ -28,11 +29,12 @@ const (
 	rejectedPause = 15 * time.Minute
 )
 
-// Options configures Alerts. All fields are required.
+// Options configures Alerts. All fields except Delay are required.
 type Options struct {
 	Station  id.Station
 	To       []string          // email addresses and webhook URLs
 	Outgoing outgoing.Settings // settings for sending email
+	Delay    time.Duration     // how long a problem must be critical before an alert; 0 means a minute
 	File     string            // records the sent alerts across restarts
 	// Summarize returns the health summary, and the Memory of each other station that has alerts configured and
 	// responds.
@@ -56,6 +58,7 @@ type Alerts struct {
 
 // New returns Alerts that resume from the state saved in o.File.
 func New(o Options) *Alerts {
+	o.Delay = cmp.Or(o.Delay, defaultDelay)
 	a := &Alerts{Options: o}
 	text, err := os.ReadFile(o.File)
 	if err == nil {
@@ -82,7 +85,7 @@ func (a *Alerts) Run(ctx context.Context) {
 		a.check(ctx)
 		select {
 		case <-ctx.Done():
-		case <-time.After(Every):
+		case <-time.After(min(Every, a.Delay/6)):
 		}
 	}
 }
@@ -105,8 +108,8 @@ func (a *Alerts) check(ctx context.Context) {
 	case a.notifyingSince.IsZero():
 		a.notifyingSince = now
 	}
-	next, news := memory.evaluate(now, &summary)
-	if news != nil && now.Sub(a.notifyingSince) >= takeover && !now.Before(a.retry) && a.deliver(ctx, news) {
+	next, news := memory.evaluate(now, &summary, a.Delay)
+	if news != nil && now.Sub(a.notifyingSince) >= min(takeover, a.Delay/2) && !now.Before(a.retry) && a.deliver(ctx, news) {
 		next = next.after(news, now)
 	}
 	a.store(next)

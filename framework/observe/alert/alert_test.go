@@ -197,7 +197,7 @@ func TestAlerts(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start("s1")
 		w.pass(time.Hour)
-		w.pass(lasting-Every, "shop")
+		w.pass(defaultDelay-Every, "shop")
 		w.want()
 		w.pass(time.Hour, "shop")
 		w.want(shopFails)
@@ -221,12 +221,12 @@ func TestAlertsOfFlapping(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start("s1")
 		for range 50 {
-			w.pass(lasting/2, "shop")
-			w.pass(lasting / 2)
+			w.pass(defaultDelay/2, "shop")
+			w.pass(defaultDelay / 2)
 		}
 		w.want()
 		for range 50 {
-			w.pass(2*lasting, "shop")
+			w.pass(2*defaultDelay, "shop")
 			w.pass(calm / 2)
 		}
 		w.want(shopFails)
@@ -237,9 +237,9 @@ func TestAlertsOfFlapping(t *testing.T) {
 func TestAlertsOfMore(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start("s1")
-		w.pass(2*lasting, "shop")
-		w.pass(lasting, "shop", "news")
-		w.pass(between-4*lasting, "shop", "news", "mail")
+		w.pass(2*defaultDelay, "shop")
+		w.pass(defaultDelay, "shop", "news")
+		w.pass(between-4*defaultDelay, "shop", "news", "mail")
 		w.want(shopFails)
 		w.pass(time.Hour, "shop", "news", "mail")
 		w.want(shopFails, "s1: 2 objects have errors.")
@@ -275,7 +275,7 @@ func TestAlertsToADeadAddress(t *testing.T) {
 		w.in.smtp = "smtp://127.0.0.1:1" // where nothing listens
 		w.start("s1")
 		w.start("s2")
-		w.pass(2*lasting, "shop")
+		w.pass(2*defaultDelay, "shop")
 		w.want(shopFails)
 		w.stops["s1"]()
 		w.pass(time.Hour, "shop")
@@ -288,10 +288,10 @@ func TestADeadAddressDelaysNothing(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.in.smtp = "smtp://127.0.0.1:1" // where nothing listens
 		w.start("s1")
-		w.pass(2*lasting, "shop")
+		w.pass(2*defaultDelay, "shop")
 		w.pass(calm + 2*Every)
 		w.want(shopFails, isWell)
-		w.pass(lasting+2*Every, "news")
+		w.pass(defaultDelay+2*Every, "news")
 		w.want(shopFails, isWell, "s1: The object news has errors.")
 	})
 }
@@ -304,7 +304,7 @@ func TestAlertsOfVeryMany(t *testing.T) {
 		for i := range all {
 			all[i] = id.Object(fmt.Sprint("o", i))
 		}
-		w.pass(2*lasting, all...)
+		w.pass(2*defaultDelay, all...)
 		for i := range 6 {
 			w.pass(between, all[i*10:]...)
 		}
@@ -322,7 +322,7 @@ func TestAlertsOfCluster(t *testing.T) {
 		w.start("s2")
 		w.start("s3")
 		w.pass(time.Hour)
-		w.pass(lasting+Every/2, "shop")
+		w.pass(defaultDelay+Every/2, "shop")
 		w.mu.Lock()
 		w.cut = true // for one look, when it is time to tell
 		w.mu.Unlock()
@@ -381,7 +381,7 @@ func TestAlertsOfClocksThatDiffer(t *testing.T) {
 	inWorld(t, func(w *world) {
 		w.start("s2")
 		w.pass(time.Hour)
-		w.pass(lasting-Every/2, "shop")
+		w.pass(defaultDelay-Every/2, "shop")
 		w.running["s2"].memory.Judged = time.Now().Add(5 * time.Minute) // nobody looks at this moment
 		w.start("s1")
 		w.pass(time.Hour, "shop")

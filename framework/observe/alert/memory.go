@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// lasting is how long a problem must be continuously critical before an alert is sent.
-	lasting = time.Minute
+	// defaultDelay is the default of Options.Delay.
+	defaultDelay = time.Minute
 	// calm is how long a problem must be absent before it counts as resolved.
 	calm = 10 * time.Minute
 	// between is the minimum interval between alerts about new problems, until all are resolved.
@@ -52,7 +52,7 @@ func (m *Memory) renameOldKinds() {
 }
 
 // evaluate returns the next Memory for the health summary s, and the message to send, if any.
-func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *message) {
+func (m Memory) evaluate(now time.Time, s *health.Summary, delay time.Duration) (next Memory, news *message) {
 	next = Memory{Judged: now, Alarmed: m.Alarmed, Problems: map[string]problem{}}
 	if !now.After(m.Judged) { // the last check was made by a station whose clock is ahead
 		next.Judged = m.Judged.Add(time.Nanosecond)
@@ -71,7 +71,7 @@ func (m Memory) evaluate(now time.Time, s *health.Summary) (next Memory, news *m
 		t.Seen = now
 		t.Notified = t.Notified || s.Others > 0 && m.notifiedOf(r.Kind) // a truncated list changes all the time
 		next.Problems[keyOf(&r)] = t
-		if !t.Notified && now.Sub(t.Since) >= lasting {
+		if !t.Notified && now.Sub(t.Since) >= delay {
 			fresh = append(fresh, r)
 		}
 	}

@@ -8,6 +8,7 @@ package config
 
 import (
 	"context"
+	"time"
 
 	"github.com/hashicorp/hcl/v2"
 
@@ -65,6 +66,7 @@ type Config struct {
 	Secrets      []string
 	Outgoing     outgoing.Settings // without its Secrets
 	Alerts       []string          // email addresses and URLs to notify of critical problems
+	AlertDelay   time.Duration     // how long a problem must be critical before an alert
 	NoJobs       bool              // disables jobs, outgoing requests and emails
 	Cluster      cluster.Settings  // zero if no cluster setting is given
 	Storage      Plugin

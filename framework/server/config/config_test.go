@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -173,7 +174,7 @@ func TestPathsAreBelowTheFile(t *testing.T) {
 func TestCluster(t *testing.T) {
 	inFolder(t, "cluster_listen = \"127.0.0.1:0\"\njoin = \"[::1]:8002\"\njoin_token = \"file\"")
 	c := load(t, sources("station.hcl", flagged("join_token", "flag"), flagged("advertise", "one.example.com:8002"), flagged("replace", "station2")))
-	want := cluster.Settings{Listen: "127.0.0.1:0", Advertise: "one.example.com:8002", Join: "[::1]:8002", Token: "flag", Replace: "station2"}
+	want := cluster.Settings{Listen: "127.0.0.1:0", Advertise: "one.example.com:8002", Join: "[::1]:8002", Token: "flag", Replace: "station2", TakeoverDelay: 10 * time.Second}
 	if c.Cluster != want {
 		t.Errorf("got %+v, want %+v", c.Cluster, want)
 	}

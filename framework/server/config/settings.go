@@ -49,6 +49,14 @@ var stationSettings = plugin.Schema{
 			"[\"ann@example.com\", \"https://hooks.slack.com/services/…\"]. As such a URL is a secret, rather set the variable STATION_ALERTS.",
 	},
 	{
+		Name:    "alert_delay_seconds",
+		Type:    plugin.Integer,
+		Default: "60",
+		Min:     10,
+		Max:     3600,
+		Doc:     "How long a problem must stay critical before an alert is sent.",
+	},
+	{
 		Name: "no_jobs", Type: plugin.Bool, Default: "false",
 		Doc: "Run no jobs, and send no requests or emails. Use this to inspect a copy of a station's data.",
 	},
@@ -67,6 +75,14 @@ var stationSettings = plugin.Schema{
 	{
 		Name: "join_token", Type: plugin.String,
 		Doc: "The secret with which stations join, as \"station cluster token\" prints it. A station that has a token and nothing in join founds a cluster at its first start.",
+	},
+	{
+		Name:    "takeover_seconds",
+		Type:    plugin.Integer,
+		Default: "10",
+		Min:     5,
+		Max:     3600,
+		Doc:     "How long a station must be unreachable before the others take over its objects. Use the same value on all stations.",
 	},
 	{
 		Name: "replace", Type: plugin.String,
@@ -187,11 +203,13 @@ var Overrides = []Overridable{
 	{Setting: "mail_from", Variable: "STATION_MAIL_FROM", target: forStation},
 	{Setting: "emails_per_hour", Variable: "STATION_EMAILS_PER_HOUR", target: forStation},
 	{Setting: "alerts", Variable: "STATION_ALERTS", List: true, target: forStation}, // as for smtp
+	{Setting: "alert_delay_seconds", Variable: "STATION_ALERT_DELAY_SECONDS", target: forStation},
 	{Setting: "no_jobs", Variable: "STATION_NO_JOBS", Flag: "no-jobs", target: forStation},
 	{Setting: "cluster_listen", Variable: "STATION_CLUSTER_LISTEN", Flag: "cluster-listen", target: forStation},
 	{Setting: "advertise", Variable: "STATION_ADVERTISE", Flag: "advertise", target: forStation},
 	{Setting: "join", Variable: "STATION_JOIN", Flag: "join", target: forStation},
 	{Setting: "join_token", Variable: "STATION_JOIN_TOKEN", Flag: "join-token", target: forStation},
+	{Setting: "takeover_seconds", Variable: "STATION_TAKEOVER_SECONDS", target: forStation},
 	{Setting: "replace", Variable: "STATION_REPLACE", Flag: "replace", target: forStation},
 	{Setting: "listen", Variable: "STATION_LISTEN", Flag: "listen", target: forHTTP},
 	{Setting: "fsync", Variable: "STATION_FSYNC", Flag: "fsync", target: forStorage},

@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 
@@ -43,12 +44,14 @@ func (l *loader) station(body *hclsyntax.Body) {
 	c.NoJobs = b.text("no_jobs") == "true"
 	c.Outgoing = b.outgoing()
 	c.Outgoing.Off = c.NoJobs
-	c.Alerts = b.alerts()
+	c.Alerts, c.AlertDelay = b.alerts(), b.seconds("alert_delay_seconds")
 	c.Cluster = cluster.Settings{
 		Listen:    b.hostPort("cluster_listen", false),
 		Advertise: b.hostPort("advertise", true),
 		Join:      b.hostPort("join", true),
 		Token:     b.text("join_token"),
+
+		TakeoverDelay: b.seconds("takeover_seconds"),
 	}
 	if b.text("replace") != "" {
 		c.Cluster.Replace = b.stationID("replace")
@@ -66,6 +69,12 @@ func (l *loader) station(body *hclsyntax.Body) {
 		}
 		c.Settings = append(c.Settings, s)
 	}
+}
+
+// seconds reads an integer setting as a duration.
+func (b *block) seconds(name string) time.Duration {
+	n, _ := strconv.Atoi(b.text(name)) // validated by plugin.Option.Check
+	return time.Duration(n) * time.Second
 }
 
 // outgoing reads the settings for outgoing requests and email.

@@ -28,7 +28,7 @@ func TestAlertOfCluster(t *testing.T) {
 		heard = append(heard, message.Text)
 	}))
 	defer chat.Close()
-	c := stationtest.NewCluster(t, 3, "STATION_ALERTS="+chat.URL)
+	c := stationtest.NewCluster(t, 3, "STATION_ALERTS="+chat.URL, "STATION_ALERT_DELAY_SECONDS=30")
 	says := func(at *stationtest.Member, what string) {
 		t.Helper()
 		stationtest.Until(t, at.ID+" says that "+what, func() bool {
