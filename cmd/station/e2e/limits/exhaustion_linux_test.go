@@ -142,7 +142,7 @@ func TestGreedyClient(t *testing.T) {
 	grew := peakGrowth(s, func() {
 		admitted := 0
 		stationtest.Until(t, "the address has used up its downloads", func() bool {
-			for _, c := range hold(batch, "GET /api/objects/site/files/film"+host+"\r\n") {
+			for _, c := range hold(batch, "GET /objects/site?file=film"+host+"\r\n") {
 				line := make([]byte, len("HTTP/1.1 200"))
 				_ = c.SetReadDeadline(time.Now().Add(stationtest.Patience)) // fails only if the read does
 				if _, err := io.ReadFull(c, line); err != nil {
@@ -170,7 +170,7 @@ func TestGreedyClient(t *testing.T) {
 	checkOthers := func(phase string) {
 		t.Helper()
 		began := time.Now()
-		if a := stationtest.Get(t.Context(), other, s.PublicURL+"/api/objects/site/files/page"); a.Body != "Page" {
+		if a := stationtest.Get(t.Context(), other, s.PublicURL+"/objects/site?file=page"); a.Body != "Page" {
 			t.Errorf("%s: another address downloads: %d %s", phase, a.Status, a.Body)
 		}
 		stationtest.Within(t, phase+": the download of another address", time.Since(began), time.Second)
