@@ -82,6 +82,7 @@ func TestInnerAddresses(t *testing.T) {
 		t.Fatal(err)
 	}
 	resolve(other, func(string) []string { return []string{"127.0.0.1"} }) // as the C library reads 0x7f.1
+	resolve(c, func(string) []string { return []string{"127.0.0.1"} })
 	hosts := strings.Fields(inner)
 	for _, host := range hosts {
 		got := other.Do(t.Context(), &Request{Method: "GET", URL: Plain("http://" + host + port)})

@@ -237,9 +237,9 @@ func size(n int) string {
 }
 
 var (
-	codeMade = regexp.MustCompile(`errs\.New\(errs\.(\w+), "(\w+)"(\+where)?`)
-	codeSet  = regexp.MustCompile(`Kind: errs\.(\w+), Code: "(\w+)"`)
-	kindRow  = regexp.MustCompile(`(?m)^\t(\w+):\s+\{"(\w+)", http\.`)
+	codeMade = regexp.MustCompile(`errs\.New\(\s*errs\.(\w+),\s+"(\w+)"(\+where)?`)
+	codeSet  = regexp.MustCompile(`Kind:\s+errs\.(\w+),\s+Code:\s+"(\w+)"`)
+	kindRow  = regexp.MustCompile(`(?m)^\t(\w+):\s+\{\s*"(\w+)", http\.`)
 )
 
 // sourceCodes reads from the sources which codes there are, with their statuses.
@@ -291,7 +291,7 @@ func sourceCodes(t *testing.T) map[string]map[int]bool {
 			t.Fatal(err)
 		}
 	}
-	add("cluster_down", kinds["Unavailable"]) // package shim puts it together for each kind of plugin
+	add("cluster_down", kinds["Unavailable"]) // package pluginrpc puts it together for each kind of plugin
 	if len(codes) < 50 {
 		t.Fatalf("only %d codes were found in the sources", len(codes))
 	}
