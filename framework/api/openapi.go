@@ -77,7 +77,7 @@ func newPathItem(path string) jsonObject {
 	parameters := []jsonObject{}
 	for segment := range strings.SplitSeq(path, "/") {
 		if name := strings.Trim(segment, "{}"); name != segment {
-			parameters = append(parameters, describeParameter(name, "path"))
+			parameters = append(parameters, describeParameter(name, "path", true))
 		}
 	}
 	return jsonObject{"parameters": parameters}
@@ -88,7 +88,7 @@ var operationIDs = strings.NewReplacer(" /api/", "_", " /", "_", "/", "_", ".", 
 func (op *operation) describe(types schemas) jsonObject {
 	parameters := []jsonObject{}
 	for name := range strings.FieldsSeq(strings.TrimSuffix(op.params, "*")) {
-		parameters = append(parameters, describeParameter(name, "query"))
+		parameters = append(parameters, describeParameter(name, "query", name == op.required))
 	}
 	statuses := op.serve.statuses
 	if len(statuses) == 0 {
@@ -117,7 +117,7 @@ func (op *operation) describe(types schemas) jsonObject {
 }
 
 // describeParameter returns a parameter object. A parameter has the same type in every operation.
-func describeParameter(name, in string) jsonObject {
+func describeParameter(name, in string, required bool) jsonObject {
 	schema := jsonObject{"type": "string"}
 	switch name {
 	case "limit":
@@ -127,7 +127,7 @@ func describeParameter(name, in string) jsonObject {
 	case "details", "sizes", "errors", "logs":
 		schema = jsonObject{"type": "boolean", "enum": []bool{true}}
 	}
-	return jsonObject{"name": name, "in": in, "required": in == "path", "schema": schema}
+	return jsonObject{"name": name, "in": in, "required": required, "schema": schema}
 }
 
 // describeBody returns the part that a request body object and a response object have in common.

@@ -395,3 +395,13 @@ func (cannedCluster) ApplyConflict(context.Context, string) (replication.Conflic
 func (cannedCluster) DiscardConflict(context.Context, string) (replication.Conflict, error) {
 	return cannedConflict, nil
 }
+
+func TestOpenAPIMarksRequiredParameters(t *testing.T) {
+	state := loadDocument(t, open(t).do("GET", "/api/openapi.json", "").body).Paths.Find("/api/objects/{id}/state")
+	if !state.Put.Parameters.GetByInAndName("query", "key").Required {
+		t.Error("PUT state does not require key")
+	}
+	if state.Get.Parameters.GetByInAndName("query", "key").Required {
+		t.Error("GET state requires key")
+	}
+}
