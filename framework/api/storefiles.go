@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/dbbasic/station/framework/internal/textutil"
+	"github.com/dbbasic/station/framework/kernel"
 	"github.com/dbbasic/station/framework/model"
 	"github.com/dbbasic/station/sdk/errs"
 	"github.com/dbbasic/station/sdk/id"
@@ -54,7 +55,7 @@ func (a *shared) statFile(ctx context.Context, object id.Object, name string) (s
 	case err != nil:
 		return storage.File{}, err
 	case len(list) == 0 || list[0].Name != name:
-		return storage.File{}, errs.New(errs.NotFound, "no_such_file", "There is no file %q.", name)
+		return storage.File{}, kernel.NoSuchFile(name)
 	}
 	return list[0], nil
 }

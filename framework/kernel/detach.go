@@ -265,7 +265,7 @@ func (tx *transaction) needsRetry() bool {
 
 // changes reports whether the call changes anything that other calls read.
 func (tx *transaction) changes() bool {
-	return len(tx.touched.list)+len(tx.files.list) > 0 || tx.o.readsLog.Load() && len(tx.entries) > 0
+	return tx.changesData() || tx.o.readsLog.Load() && len(tx.entries) > 0
 }
 
 // retry reruns a call that holds the mailbox. The first retry restarts the time limit, unless the caller has set a

@@ -58,7 +58,7 @@ func (tx *transaction) writes() bool {
 	o := tx.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.lock == nil || !o.lock.sideEffects || len(tx.touched.list)+len(tx.files.list) > 0
+	return o.lock == nil || !o.lock.sideEffects || tx.changesData()
 }
 
 // wantsLock reports whether the call takes the write lock when it detaches: it must not be rerun, or has been already.

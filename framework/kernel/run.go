@@ -159,7 +159,7 @@ func (o *object) performCall(t *task, source Source) {
 		return
 	}
 	t.barrier, t.wrote = p, true
-	t.saved = len(tx.touched.list)+len(tx.files.list) > 0
+	t.saved = tx.changesData()
 	if !tx.stale {
 		o.vm.version = o.version
 	}

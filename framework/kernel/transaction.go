@@ -58,6 +58,9 @@ const keyOverhead = 64
 // StateSize returns how many bytes a key counts toward Limits.State, given the lengths of the key and its value.
 func StateSize(key, value int) int { return key + value + keyOverhead }
 
+// changesData reports whether the transaction has touched a key or a file.
+func (tx *transaction) changesData() bool { return len(tx.touched.list)+len(tx.files.list) > 0 }
+
 func (tx *transaction) empty() bool {
 	return len(tx.touched.list)+len(tx.entries)+len(tx.files.list) == 0 && tx.version == nil && tx.working == 0
 }

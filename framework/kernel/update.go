@@ -74,29 +74,19 @@ func (t Tx) Set(key string, value []byte) error { return t.tx.Set(key, value) }
 // Delete removes a key, which need not exist. It returns an error if the commit would be too large.
 func (t Tx) Delete(key string) error { return t.tx.Delete(key) }
 
-// files loads the object's file table. Each file method must call it first: the transaction's own loader releases a script slot while
-// it waits, and an Update holds none.
-func (t Tx) files(ctx context.Context) (*table[file], error) { return t.tx.o.fileTable(ctx) }
-
 // File returns the metadata of a file.
 func (t Tx) File(ctx context.Context, name string) (f storage.File, exists bool, err error) {
-	if _, err := t.files(ctx); err != nil {
-		return storage.File{}, false, err
-	}
 	return t.tx.File(ctx, name)
 }
 
 // EachFile calls yield for the files in name order, until it returns false. yield must not change any file.
 func (t Tx) EachFile(ctx context.Context, yield func(storage.File) bool) error {
-	if _, err := t.files(ctx); err != nil {
-		return err
-	}
 	return t.tx.EachFile(ctx, yield)
 }
 
 // PutFile turns an upload into a file. It returns an error if that would exceed a limit.
 func (t Tx) PutFile(ctx context.Context, name, mediaType string, u storage.Upload) (storage.File, error) {
-	files, err := t.files(ctx)
+	files, err := t.tx.fileTable(ctx)
 	if err == nil {
 		err = t.tx.roomFor(files, name, mediaType, u.Size)
 	}
@@ -108,9 +98,6 @@ func (t Tx) PutFile(ctx context.Context, name, mediaType string, u storage.Uploa
 
 // DeleteFile removes a file, which need not exist.
 func (t Tx) DeleteFile(ctx context.Context, name string) error {
-	if _, err := t.files(ctx); err != nil {
-		return err
-	}
 	return t.tx.DeleteFile(ctx, name)
 }
 

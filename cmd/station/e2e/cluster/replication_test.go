@@ -58,7 +58,7 @@ func callCounter(c *stationtest.Cluster, clients int, object string, at ...*stat
 			for !k.stopped.Load() {
 				k.one(client)
 				if !stationtest.Strict {
-					time.Sleep(100 * time.Millisecond) // processors are needed elsewhere
+					time.Sleep(100 * time.Millisecond) // leave CPU time for the stations and for parallel tests
 				}
 			}
 		})

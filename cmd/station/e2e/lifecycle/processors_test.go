@@ -42,17 +42,15 @@ func TestProcessors(t *testing.T) {
 	for range 16 {
 		callers.Go(func() { call("/objects/tutorial_01_hello", 0) })
 	}
-	awaitProcessors(s, c, all/2)
+	awaitProcessors(t, s, c, all/2)
 	callers.Go(func() { call("/objects/long", 100*time.Millisecond) })
-	awaitProcessors(s, c, all)
+	awaitProcessors(t, s, c, all)
 }
 
-func awaitProcessors(s *stationtest.Station, c *http.Client, want int) {
-	s.T.Helper()
+func awaitProcessors(t *testing.T, s *stationtest.Station, c *http.Client, want int) {
+	t.Helper()
 	line := fmt.Sprintf("\nstation_cpus %d\n", want)
-	for limit := time.Now().Add(stationtest.Patience); !strings.Contains(stationtest.Get(s.T.Context(), c, s.URL+"/metrics").Body, line); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(limit) {
-			s.T.Fatalf("/metrics never had %q", line)
-		}
-	}
+	stationtest.Until(t, fmt.Sprintf("/metrics has %q", line), func() bool {
+		return strings.Contains(stationtest.Get(t.Context(), c, s.URL+"/metrics").Body, line)
+	})
 }

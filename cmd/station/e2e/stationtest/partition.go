@@ -105,7 +105,7 @@ func opened(pid int, conn net.Conn) bool {
 func CanPartition(t *testing.T) {
 	t.Helper()
 	if _, err := os.Stat("/proc/net/tcp"); err != nil {
-		t.Skip("nothing says which station has opened a connection")
+		t.Skip("partitions need /proc/net/tcp to find the station that opened a connection")
 	}
 }
 
